@@ -1,13 +1,20 @@
 //! The TLS handshake with a client.
+//!
+//! The reply to a client's hello costs a signature, which takes as long as hundreds of requests. If
+//! more clients connect than a thread can sign for before they give up, signing in order of arrival
+//! serves none of them, and their retries keep it so. A thread therefore skips clients that have
+//! left, begins with the newest hello, and serves its open connections between signatures.
 
 use std::fmt::Display;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustls::server::Acceptor;
 use rustls::{CertificateError, HandshakeKind};
-use signing_turns::SigningTurns;
+use tokio::io::Interest;
 use tokio::net::TcpStream;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -66,8 +73,63 @@ async fn accept(
 ) -> Result<TlsStream<TcpStream>, Option<(io::Error, TcpStream)>> {
     let mut reading = LazyConfigAcceptor::new(Acceptor::default(), stream);
     let hello = (&mut reading).await.map_err(|error| Some(error).zip(reading.take_io()))?;
-    let signed = turns.sign(hello, |socket| Some(socket), tls.config()).await.ok_or(None)?;
+    tokio::select! {
+        biased;
+        // Only the end of the input meets this interest, even behind an unread alert.
+        _ = hello.io.ready(Interest::PRIORITY) => return Err(None),
+        () = turns.wait() => {}
+    }
+    let began = Instant::now();
+    let signed = hello.into_stream(tls.config());
+    *turns.spent.lock() += began.elapsed();
     signed.into_fallible().await.map_err(Some)
+}
+
+/// Limits the signatures that one I/O thread makes between two polls of its sockets.
+#[derive(Debug)]
+pub(crate) struct SigningTurns {
+    free: Semaphore,
+    /// Holds the waiting handshakes, because a semaphore would wake the oldest first.
+    freed: Notify,
+    /// The time that all signatures so far have taken.
+    spent: Mutex<Duration>,
+}
+
+impl SigningTurns {
+    pub(crate) fn new() -> Self {
+        Self {
+            free: Semaphore::new(SIGNATURES_IN_A_ROW_MAX),
+            freed: Notify::new(),
+            spent: Mutex::default(),
+        }
+    }
+
+    /// Returns when the caller may sign, which it must do before it awaits anything else.
+    async fn wait(&self) {
+        let _turn = loop {
+            match self.free.try_acquire() {
+                Ok(permit) => break (permit, WakeNewest(&self.freed)),
+                Err(_) => self.freed.notified().await,
+            }
+        };
+        loop {
+            let before = *self.spent.lock();
+            // The runtime polls the sockets before it resumes a task that has yielded.
+            tokio::task::yield_now().await;
+            if *self.spent.lock() < before + SIGNING_SLICE {
+                return;
+            }
+        }
+    }
+}
+
+/// Wakes the newest waiter when dropped, so that a cancelled handshake also passes its turn on.
+struct WakeNewest<'a>(&'a Notify);
+
+impl Drop for WakeNewest<'_> {
+    fn drop(&mut self) {
+        self.0.notify_last();
+    }
 }
 
 /// Why the client's certificate was refused, if that has ended the handshake. OpenSSL accepts some
@@ -98,3 +160,8 @@ pub(crate) fn certificate_refusal(error: &io::Error) -> Option<&'static str> {
 
 /// The timeout of a whole handshake, which may take two round trips to a distant client.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// More than one, so that a thread that is busy with requests still admits clients quickly.
+const SIGNATURES_IN_A_ROW_MAX: usize = 8;
+/// No further signature begins after this time, because each step of a request waits for the row. A
+/// signature takes about 0.1 ms with ECDSA, and 1 to 10 ms with RSA.
+const SIGNING_SLICE: Duration = Duration::from_millis(2);

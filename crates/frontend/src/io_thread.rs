@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::Backend;
-use signing_turns::SigningTurns;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UdpSocket, UnixStream};
 use tokio::sync::mpsc;
@@ -16,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::client_state::OpenConnection;
 use crate::connection::{self, ClientStream, End};
-use crate::handshake::handshake;
+use crate::handshake::{SigningTurns, handshake};
 use crate::listener::Accepted;
 use crate::registry::Registered;
 use crate::slot::ConnectionPermit;

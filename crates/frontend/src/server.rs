@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use crate::acceptor::{ClientAcceptor, Placer};
 use crate::client_state::OpenConnection;
 use crate::handover::{PlaintextListener, adopt};
+use crate::handshake::SigningTurns;
 use crate::io_thread::{IoThread, Job};
 use crate::listener::{Address, ListenError, Listener, OperatorSocket};
 use crate::operator;
@@ -79,7 +80,7 @@ impl Server {
             inboxes.push(inbox);
             let context = IoThreadState::new(&shared, thread);
             let (backend, _done) = (backend.clone(), done.clone());
-            let turns = Arc::default();
+            let turns = Arc::new(SigningTurns::new());
             IoThread { jobs, backend, context, turns, _done }.start()?;
         }
         drop(done);

@@ -1,7 +1,7 @@
 //! The CPU time that a node spends on the TLS handshakes of agents.
 //!
-//! As in the program, they have one thread, which begins with the newest caller and skips those
-//! that have left. A caller that leaves during its handshake has wasted it.
+//! As in the program, they have one thread, which takes callers in order and skips those that have
+//! left. A caller that leaves during its handshake has wasted it.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -47,12 +47,7 @@ impl State {
                 }
                 continue;
             }
-            let next = match running {
-                Some(_) => None,
-                None if wastes => waiting.pop_front(),
-                None => waiting.pop_back(),
-            };
-            let Some(id) = next else { return };
+            let Some(id) = waiting.pop_front_if(|_| running.is_none()) else { return };
             let signs = self.end(id).is_some_and(|end| {
                 let has_left = end.finished || end.reset;
                 if has_left {

@@ -202,13 +202,6 @@ impl Wire {
         }
     }
 
-    pub(crate) fn socket(&self) -> Option<&TcpStream> {
-        match self {
-            Self::Tcp(socket) => Some(socket),
-            Self::Other(_) => None,
-        }
-    }
-
     /// Registers the connection with the runtime of `handle`.
     pub(crate) fn move_to(&mut self, handle: &Handle) -> io::Result<()> {
         *self = match std::mem::replace(self, Self::Other(Box::new(tokio::io::empty()))) {

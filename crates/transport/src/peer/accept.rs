@@ -17,20 +17,18 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, StreamExt};
 use rustix::process::{Resource, getrlimit};
-use rustls::server::Acceptor;
-use signing_turns::SigningTurns;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::env::low_priority::Worker;
 use crate::env::world::{Listen, Listener, Offload, Wire, prepare};
 use crate::peer::dial::tls_cause;
-use crate::peer::handshakes::Handshakes;
+use crate::peer::handshakes::{Handshakes, Turns};
 use crate::peer::local_user::LocalUser;
 use crate::peer::plaintext::refuse_other_user;
 use crate::peer::refusals::{RefusalKind, Refusals};
@@ -241,11 +239,9 @@ impl PeerAcceptor {
         let (tls, refusals) = (self.tls.clone(), Arc::clone(&self.refusals));
         let (servers, address) = (self.servers.clone(), opened.address);
         let handshakes = if opened.is_agent { &mut self.of_agents } else { &mut self.of_nodes };
-        let turns = Arc::clone(&handshakes.turns);
-        let server =
-            if opened.is_agent { servers.agents_runtime.clone() } else { Handle::current() };
+        let turns = handshakes.turns.clone();
         let admitting = async move {
-            let shaken = handshake(tls.as_deref(), opened, &turns, &server);
+            let shaken = handshake(tls.as_deref(), opened, &turns, &servers.agents_runtime);
             if let Some(stream) = in_time(shaken, address, &refusals).await {
                 servers.admit(stream, address, tls.is_some(), &refusals).await;
             }
@@ -318,30 +314,25 @@ impl Listen for Sockets {
     }
 }
 
-/// Returns the connection, registered with the runtime `server`.
 async fn handshake(
     tls: Option<&PeerTls>,
     Opened { mut stream, address, is_agent }: Opened,
-    turns: &SigningTurns,
-    server: &Handle,
+    turns: &Turns,
+    agents: &Handle,
 ) -> io::Result<PeerStream> {
-    if let (None, Wire::Tcp(stream)) = (tls, &mut stream) {
-        check_user(address, stream).await?;
+    match (tls, &mut stream) {
+        (None, Wire::Tcp(stream)) => check_user(address, stream).await?,
+        (Some(_), Wire::Tcp(stream)) => turns.wait(stream).await?,
+        (_, Wire::Other(_)) => {}
+    }
+    if is_agent {
+        stream.move_to(agents)?;
     }
     let mut stream = match tls {
         None => PeerStream::plain(stream),
-        Some(tls) => {
-            // Between two turns, this thread must see which handshakes can end, and who has left.
-            stream.move_to(&Handle::current())?;
-            let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-            let signed = turns.sign(hello, Wire::socket, tls.server()).await;
-            PeerStream::tls(signed.ok_or(io::ErrorKind::NotConnected)?.await?)
-        }
+        Some(tls) => PeerStream::tls(TlsAcceptor::from(tls.server()).accept(stream).await?),
     };
     stream.peek().await?;
-    if is_agent || tls.is_some() {
-        stream.move_to(server)?;
-    }
     Ok(if is_agent { stream.of_agent(address.ip()) } else { stream })
 }
 
@@ -396,25 +387,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read as _;
-    use std::net::Shutdown;
-
     use super::*;
-    use crate::peer::tls::testing::TestCa;
-
-    #[tokio::test]
-    async fn a_caller_that_has_left_costs_no_signature() {
-        let tls = TestCa::new().tls("n1");
-        let mut sockets = Sockets::bind(&[([127, 0, 0, 1], 0).into()]).unwrap();
-        let mut caller = std::net::TcpStream::connect(sockets.addresses().unwrap()[0]).unwrap();
-        let session = rustls::ClientConnection::new(tls.client(), "n1".try_into().unwrap());
-        session.unwrap().write_tls(&mut caller).unwrap();
-        caller.shutdown(Shutdown::Write).unwrap();
-        let (stream, address) = sockets.accept().await.unwrap();
-        let (opened, turns) = (Opened { stream, address, is_agent: true }, SigningTurns::default());
-        assert!(handshake(Some(&tls), opened, &turns, &Handle::current()).await.is_err());
-        assert_eq!(caller.read(&mut [0]).unwrap(), 0, "the node has replied");
-    }
 
     #[tokio::test]
     async fn a_fleet_can_connect_before_the_node_accepts() {

@@ -1,12 +1,14 @@
-//! A bounded set of connections that are not admitted yet.
+//! A bounded set of connections that are not admitted yet, and the order of their TLS handshakes.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use signing_turns::SigningTurns;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::task::{AbortHandle, JoinSet, yield_now};
 
 use crate::env::low_priority::{BESIDE_CLIENTS, Worker};
 use crate::peer::refusals::{RefusalKind, Refusals};
@@ -19,7 +21,33 @@ pub(super) struct Handshakes<T> {
     in_progress: VecDeque<AbortHandle>,
     count_max: usize,
     worker: Option<Worker>,
-    pub(super) turns: Arc<SigningTurns>,
+    pub(super) turns: Turns,
+}
+
+/// Lets TLS handshakes begin one after the other, so that overload wastes none of them.
+///
+/// Without turns, the second half of each handshake would wait behind the first halves of all
+/// others, until its caller has given up. Unlike at the clients' port, the oldest goes first: an
+/// agent whose handshake times out opens further connections, to other nodes too.
+#[derive(Clone, Default)]
+pub(super) struct Turns(Arc<Mutex<()>>);
+
+impl Turns {
+    /// Waits until the node should sign for `caller`. No caller can hold up the next one.
+    ///
+    /// # Errors
+    ///
+    /// If the caller has left meanwhile.
+    pub(super) async fn wait(&self, caller: &TcpStream) -> io::Result<()> {
+        caller.readable().await?;
+        let _turn = self.0.lock().await;
+        // Handshakes that have begun go first.
+        yield_now().await;
+        if caller.ready(Interest::READABLE).await?.is_read_closed() {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        Ok(())
+    }
 }
 
 impl<T: Send + 'static> Handshakes<T> {
@@ -62,6 +90,26 @@ impl<T: Send + 'static> Handshakes<T> {
             if let Ok(result) = self.tasks.join_next().await? {
                 return Some(result);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_caller_that_has_left_gets_no_turn() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for stays in [true, false] {
+            let mut caller = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            caller.write_all(b"hello").await.unwrap();
+            let _caller = stays.then_some(caller);
+            let (accepted, _) = listener.accept().await.unwrap();
+            assert_eq!(Turns::default().wait(&accepted).await.is_ok(), stays);
         }
     }
 }
