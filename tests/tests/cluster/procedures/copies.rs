@@ -73,9 +73,13 @@ pub(super) fn import(operator: &Operator<'_>) -> Result<()> {
     let command = page.command("raftcached import")?;
     let checked = operator.bed.shell(0)?.run(&format!("{command} --check"))?;
     checked.check(0, "ready to import")?;
-    if checked.text.contains("notify-keyspace-events") {
-        let remedy = page.command("CONFIG SET notify-keyspace-events")?;
-        operator.run(0, &format!("redis-cli -h cache.example -p 11211 {remedy}"))?;
+    for (warning, setting) in
+        [("notify-keyspace-events", "notify-keyspace-events"), ("NO-TOUCH", "maxmemory-samples")]
+    {
+        if checked.text.contains(warning) {
+            let remedy = page.command(&format!("CONFIG SET {setting}"))?;
+            operator.run(0, &format!("redis-cli -h cache.example -p 11211 {remedy}"))?;
+        }
     }
     operator.begin()?;
     say(format_args!("n1$ {command}"));
