@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::acceptor::{ClientAcceptor, Placer};
 use crate::client_state::OpenConnection;
+use crate::clock::boot_ms;
 use crate::handover::{PlaintextListener, adopt};
 use crate::handshake::SigningTurns;
 use crate::io_thread::{IoThread, Job};
@@ -85,6 +86,8 @@ impl Server {
         }
         drop(done);
         let mut ticks = JoinSet::new();
+        // Other threads may serve clients before that task has run.
+        shared.standstills.tick(boot_ms());
         let ticking = shared.clone();
         ticks.spawn(async move { ticking.standstills.keep_ticking().await });
 
