@@ -88,6 +88,8 @@ struct Round {
     /// Entries of `--join` without any reply, and silent addresses of host names that several
     /// machines share.
     silent: Vec<String>,
+    /// An address that DNS does not confirm, at which a cluster has answered.
+    doubted: Option<String>,
     /// Why the calls to silent addresses have failed, each with its address.
     causes: Vec<String>,
     /// A host name with the addresses of several machines.
@@ -198,7 +200,7 @@ impl Members {
             .map(|address| async move { (address, self.greet(address).await) });
         let (mut round, mut found) = (Round::default(), BTreeMap::new());
         let mut greetings = join_all(calls).await;
-        self.refuse_strangers(&entries, &mut greetings);
+        round.doubted = self.refuse_strangers(&entries, &mut greetings);
         for (address, greeted) in greetings {
             match greeted {
                 Ok(peer) => drop(found.insert(address.as_str(), peer)),
@@ -235,11 +237,14 @@ impl Members {
     /// Discards the answers at addresses that DNS no longer lists, because those may have passed to
     /// another installation. A node still counts if it advertises that very name, or is in this
     /// node's cluster. A name that also leads to this node has not vanished: DNS is in trouble.
+    ///
+    /// Returns one such address of a cluster, which may be the right one all the same.
     fn refuse_strangers(
         &self,
         entries: &[(&String, Vec<String>)],
         greetings: &mut [(&String, Result<FoundPeer, Status>)],
-    ) {
+    ) -> Option<String> {
+        let mut doubted = None;
         let (id, cluster) = (self.identity().id, self.identity().cluster());
         let own = greetings.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.id == id));
         let own: Vec<_> = own.map(|(address, _)| *address).collect();
@@ -256,9 +261,13 @@ impl Members {
                     || is_known(entry)
             };
             if !entries.iter().filter(|(_, all)| all.contains(address)).any(vouches) {
+                if !greeted.as_ref().is_ok_and(|found| found.member.cluster == 0) {
+                    doubted = Some((*address).clone());
+                }
                 *greeted = Err(Status::unavailable("DNS does not confirm this address"));
             }
         }
+        doubted
     }
 
     /// The addresses of all machines that an entry of `--join` stands for. There are none while
@@ -487,6 +496,9 @@ fn may_form(formation: &Formation, round: &Round) -> Result<(), String> {
     if let Some(member) = round.referred.first() {
         return Err(format!("for the cluster of {member}, which has just answered a standby"));
     }
+    if let Some(address) = &round.doubted {
+        return Err(format!("for DNS to confirm or replace {address}, where a cluster answers"));
+    }
     let here = others.len() + 1;
     let expect = match (formation.expect, &round.shared) {
         (Some(0), _) => return Err("for a cluster to join".to_owned()),
@@ -615,6 +627,8 @@ mod tests {
         assert!(may_form(&formation, &shared).unwrap_err().contains("--bootstrap-expect"));
         formation.expect = Some(3);
         assert_eq!(may_form(&formation, &shared), Ok(()));
+        let unconfirmed = Round { doubted: Some("10.0.0.7:1".to_owned()), ..shared.clone() };
+        assert!(may_form(&formation, &unconfirmed).unwrap_err().contains("10.0.0.7:1"));
         let beside_standby = Round { referred: ["n7:1".to_owned()].into(), ..shared };
         assert!(may_form(&formation, &beside_standby).unwrap_err().contains("n7:1"));
     }

@@ -146,7 +146,8 @@ impl Members {
             let found = found.concat();
             let named = found.iter().flat_map(|(at, reply)| peers_in(reply).chain([at.clone()]));
             replies = self.call_as_standby(&named.collect()).await;
-            replies.retain(|(_, reply)| reply.state != STATE);
+            let is_found = |cluster| found.iter().any(|(_, it)| cluster_of(it) == cluster);
+            replies.retain(|(_, reply)| reply.state != STATE && is_found(cluster_of(reply)));
         }
         let (_, newest) = replies.iter().max_by_key(|(_, reply)| (reply.term, reply.commit))?;
         let members: BTreeSet<_> = peers_in(newest).collect();
