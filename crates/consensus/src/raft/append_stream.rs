@@ -82,8 +82,6 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             exchange = connect => exchange.map_err(refused)?,
             () = registration.outrun() => return Err(unreachable(Outrun).into()),
         };
-        // After a partition, TCP's backoff can hold this stream up until it breaks.
-        exchange.watch_closely();
         messages.into_iter().for_each(|message| exchange.send(message));
         let input = Some(input);
         let stall = Stall::new(network.channels.timing.stalled(), exchange.reports_progress());

@@ -12,7 +12,7 @@ use http::header::{CONTENT_TYPE, TE};
 use http::{HeaderMap, HeaderValue};
 use prost::Message;
 use tokio::io::AsyncWrite;
-use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
 use crate::peer::call::{Call, decode};
@@ -28,10 +28,7 @@ pub struct Exchange<Q, R> {
     /// Requests that are not encoded yet. The caller limits their number.
     unsent: VecDeque<Q>,
     sending: Sending,
-    /// Ticks of `watch` since the last frame, and their limit.
-    silent_ticks: u128,
-    silent_ticks_max: u128,
-    watch: Interval,
+    watch: Watch,
     replies: PhantomData<fn() -> R>,
 }
 
@@ -85,8 +82,8 @@ impl Connection {
 }
 
 impl<Q: Message, R: Message + Default> Exchange<Q, R> {
-    /// Begins `call` on a new connection. It must be open within `open_limit`, and breaks when a
-    /// keep-alive is later than `patience`.
+    /// Begins `call` on a new connection. It must be open within `open_limit`, and breaks when two
+    /// keep-alives are later than `patience`.
     ///
     /// # Errors
     ///
@@ -107,19 +104,9 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
             connection,
             unsent: VecDeque::new(),
             sending: Sending::Open,
-            silent_ticks: 0,
-            // The first tick may come just after a frame, and the second before the next sign.
-            silent_ticks_max: 2 + patience.as_millis().div_ceil(SIGN_OF_LIFE_EVERY.as_millis()),
-            watch: ticks(SIGN_OF_LIFE_EVERY),
+            watch: Watch::new(patience),
             replies: PhantomData,
         })
-    }
-
-    /// Looks for keep-alives twice as often. A silent stream then breaks no sooner, but half a period
-    /// less late.
-    pub fn watch_closely(&mut self) {
-        self.watch = ticks(SIGN_OF_LIFE_EVERY / 2);
-        self.silent_ticks_max = 2 * self.silent_ticks_max - 1;
     }
 
     /// The callee's metadata.
@@ -170,11 +157,15 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
         let _ = self.poll_send(context)?;
         let Connection { stream, reader, .. } = &mut self.connection;
         while let Poll::Ready(frame) = reader.poll_frame(stream, context)? {
-            self.silent_ticks = 0;
+            self.watch.hear();
             let heard = match frame {
                 Some(Frame::Message(body)) => Some(Heard::Reply(decode(body)?)),
                 Some(Frame::Progress | Frame::Partial) => Some(Heard::Progress),
-                Some(Frame::Metadata(sign)) if sign.is_empty() => continue,
+                Some(Frame::Metadata(sign)) if sign.is_empty() => {
+                    // A timer that is only postponed would still wake the thread of an idle stream.
+                    self.watch = Watch::new(self.watch.patience);
+                    continue;
+                }
                 Some(Frame::Metadata(last)) => match Status::from_header_map(&last) {
                     Some(status) if status.code() != Code::Ok => return Poll::Ready(Err(status)),
                     Some(_) | None => None,
@@ -183,13 +174,8 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
             };
             return Poll::Ready(Ok(heard));
         }
-        while self.watch.poll_tick(context).is_ready() {
-            self.silent_ticks += 1;
-            if self.silent_ticks_max <= self.silent_ticks {
-                return Poll::Ready(Err(Status::unavailable("the peer sends no keep-alive")));
-            }
-        }
-        Poll::Pending
+        ready!(self.watch.poll_silence(context));
+        Poll::Ready(Err(Status::unavailable("the peer sends no keep-alive")))
     }
 
     /// The next reply; `None` at the end of the call. Cancel safe.
@@ -208,9 +194,55 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
     }
 }
 
-/// Ticks are counted, so that a pause of this process is not held against the callee.
-fn ticks(period: Duration) -> Interval {
-    let mut ticks = interval(period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
+/// Notices a callee that has fallen silent.
+struct Watch {
+    patience: Duration,
+    /// When the next keep-alive is late; `None` once it is.
+    late_at: Option<Instant>,
+    timer: Pin<Box<Sleep>>,
+}
+
+impl Watch {
+    fn new(patience: Duration) -> Self {
+        let late_at = Instant::now() + SIGN_OF_LIFE_EVERY + patience;
+        Self { patience, late_at: Some(late_at), timer: Box::pin(sleep_until(late_at)) }
+    }
+
+    fn hear(&mut self) {
+        self.late_at = Some(Instant::now() + SIGN_OF_LIFE_EVERY + self.patience);
+    }
+
+    fn poll_silence(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        loop {
+            ready!(self.timer.as_mut().poll(context));
+            let (Some(late_at), now) = (self.late_at, Instant::now()) else {
+                return Poll::Ready(());
+            };
+            // The last period counts from now, so that a pause of this process is not held against
+            // the callee.
+            self.late_at = (now < late_at).then_some(late_at);
+            self.timer.as_mut().reset(self.late_at.unwrap_or(now + SIGN_OF_LIFE_EVERY));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_counts_from_the_last_frame_and_not_during_a_pause() {
+        for (pause_ms, want_ms) in [(0, 2300), (60_000, 1000)] {
+            let mut watch = Watch::new(Duration::from_millis(300));
+            let early = Duration::from_millis(2200);
+            timeout(early, poll_fn(|context| watch.poll_silence(context))).await.unwrap_err();
+            watch.hear();
+            advance(Duration::from_millis(pause_ms)).await;
+            let resumed = Instant::now();
+            poll_fn(|context| watch.poll_silence(context)).await;
+            assert_eq!(resumed.elapsed().as_millis(), want_ms);
+        }
+    }
 }

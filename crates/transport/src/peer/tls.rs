@@ -123,8 +123,12 @@ impl PeerTls {
 
     /// Whether peers would still accept the own certificate at `time`.
     fn check_at(&self, time: UnixTime) -> Result<(), TlsError> {
-        let bytes = self.current.lock().bytes.clone();
-        Material::new(bytes, &self.files, self.name.as_deref(), time).map(|_| ())
+        let current = Arc::clone(&self.current.lock());
+        // Checking the signatures each time would take a quarter of a quiet agent's CPU time.
+        if time.as_secs() <= current.trust.expires {
+            return Ok(());
+        }
+        Material::new(current.bytes.clone(), &self.files, self.name.as_deref(), time).map(|_| ())
     }
 }
 
