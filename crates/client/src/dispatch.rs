@@ -97,11 +97,17 @@ pub(crate) enum StreamEvent {
     Broken,
 }
 
+/// The purpose and destination of a new stream.
+#[derive(Debug, Clone)]
+pub(crate) enum Opening {
+    Forward(Route),
+    Read(Arc<Peer>),
+}
+
 /// Something that the driver is to do.
 #[derive(Debug)]
 pub(crate) enum Action {
-    OpenForward(StreamId, Route),
-    OpenRead(StreamId, Arc<Peer>),
+    Open(StreamId, Opening),
     Forward(StreamId, Request),
     Read(StreamId, pb::ReadRequest),
     Close(StreamId),
@@ -109,7 +115,8 @@ pub(crate) enum Action {
     Poll {
         contact: Contact,
         request: Box<pb::StatusRequest>,
-        limit: Duration,
+        /// The timeouts on an open connection, and on a new one.
+        limits: [Duration; 2],
         confirms: bool,
     },
     /// Calls each of these nodes on a new connection, with this timeout.
@@ -208,7 +215,10 @@ impl Dispatcher {
         match role {
             Role::Once => {}
             Role::Member(barriers) => barriers.advance(outside),
-            Role::Guest(_, reads) => reads.advance(outside),
+            Role::Guest(lookout, reads) => {
+                lookout.note_silence(writes.waiting_since(), outside);
+                reads.advance(outside);
+            }
         }
         writes.advance(writes_wait, outside);
         if let Role::Guest(lookout, reads) = role {

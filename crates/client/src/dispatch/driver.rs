@@ -16,7 +16,7 @@ use transport::peer::exchange::{Exchange, Heard};
 use transport::peer::leader::LeaderWatch;
 use transport::peer::trouble::why;
 
-use super::{Action, Dispatcher, Event, Role, StreamEvent, StreamId};
+use super::{Action, Dispatcher, Event, Opening, Role, StreamEvent, StreamId};
 
 /// Owns the connections and timers of one dispatcher.
 pub struct Driver {
@@ -122,7 +122,7 @@ impl Driver {
             Action::Forget((address, name)) => {
                 self.forward.channels.forget(&address, name.as_deref())
             }
-            Action::OpenForward(id, route) => {
+            Action::Open(id, Opening::Forward(route)) => {
                 let forward = forward();
                 let open = async move {
                     let (stream, greeting) = forward.open(&route).await?;
@@ -130,7 +130,7 @@ impl Driver {
                 };
                 self.streams.push((id, Slot::Opening(open.boxed())));
             }
-            Action::OpenRead(id, replica) => {
+            Action::Open(id, Opening::Read(replica)) => {
                 let channels = forward().channels;
                 let open = async move {
                     let exchange = channels.read(&replica).await.ok()?;
@@ -140,13 +140,13 @@ impl Driver {
                 };
                 self.streams.push((id, Slot::Opening(open.boxed())));
             }
-            Action::Poll { contact, mut request, limit, confirms } => {
+            Action::Poll { contact, mut request, limits, confirms } => {
                 let channels = forward().channels;
                 request.origin = channels.identity.id;
                 let poll = async move {
                     let (address, name) = (&contact.0, contact.1.as_deref());
-                    let is_confirmed = confirms && channels.confirms(address, limit).await;
-                    let reply = channels.status_at(address, name, *request, limit).await;
+                    let is_confirmed = confirms && channels.confirms(address, limits[0]).await;
+                    let reply = channels.poll(address, name, *request, limits).await;
                     let reply = reply.map(Box::new).map_err(|status| why(&status));
                     Event::Polled(contact, reply, is_confirmed)
                 };

@@ -7,7 +7,7 @@ use transport::peer::leader::Leader;
 
 use super::nodes::NodeKey;
 use super::outside::Outside;
-use super::{Action, StreamId};
+use super::{Action, Opening, StreamId};
 
 #[derive(Default)]
 pub(super) struct Line(Option<Stream>);
@@ -61,7 +61,7 @@ impl Line {
                     let relay = &relay.member.name;
                     tracing::info!(target: "details", relay, "relay chosen: it still follows the unreachable leader");
                 }
-                let id = outside.open(node, |id| Action::OpenForward(id, route.clone()));
+                let id = outside.open(node, Opening::Forward(route.clone()));
                 self.0 = Some(Stream { id, route, node, is_open: false });
                 return Some(node);
             }

@@ -155,7 +155,8 @@ impl Lookout {
                 view.term
             );
         }
-        nodes.elect(leader, view.term);
+        let outage_since = self.outage_since.unwrap_or(outside.now);
+        nodes.elect(leader, view.term, |since| since + outside.timing.budget <= outage_since);
         self.has_few_nodes = nodes.are_few();
         nodes.is_shard = self.sought.lock().holder.is_some();
     }
@@ -195,24 +196,18 @@ impl Lookout {
         (node.is_asked, node.speaks) = (false, speaks.or(node.speaks));
         node.answerer = name.filter(|_| is_member).or(node.answerer.take());
         node.took = outside.now - asked_at;
+        let has_failed = health == NodeHealth::Silent;
+        let has_reconnected = std::mem::replace(&mut node.has_failed, has_failed) && !has_failed;
         // A node whose streams carry messages is only slow to answer polls.
-        if health != NodeHealth::Silent || node.heard_at < Some(asked_at) || node.said.is_none() {
-            let before = node.said.take();
-            if health == NodeHealth::Silent {
+        if !has_failed || node.heard_at < Some(asked_at) || node.said.is_none() {
+            let trouble = why.map(|why| (asked_at, why));
+            node.note(Said { health, is_member, term, asked_at, trouble });
+            if has_failed {
                 node.backoff.fail(outside.now);
-                node.unreached_since.get_or_insert(asked_at);
-            } else if before.as_ref().is_some_and(|before| before.health < health) {
-                node.backoff.reset();
-                node.unreached_since = None;
             }
-            let since = before.and_then(|it| it.trouble).map_or(asked_at, |(since, _)| since);
-            node.said = Some(Said {
-                health,
-                is_member,
-                term,
-                asked_at,
-                trouble: why.map(|why| (since, why)),
-            });
+        }
+        if has_reconnected {
+            outside.reopen_overtaken(key, asked_at);
         }
         self.update_nodes(outside);
         Self::probe_if_due(key, outside);

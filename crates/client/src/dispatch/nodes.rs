@@ -32,6 +32,9 @@ pub(super) struct Node {
     pub(super) backoff: Backoff,
     /// Since when no new connection has succeeded, and no stream has carried a message.
     pub(super) unreached_since: Option<Instant>,
+    /// Whether the node is a new leader, to which the first stream for writes has neither opened
+    /// nor failed. All agents call it at once, so its silence is no reason for a detour.
+    pub(super) is_untried: bool,
     /// When a stream last carried a message of the node.
     pub(super) heard_at: Option<Instant>,
     /// Since when probes have failed although polls succeed, and when the next probe is due.
@@ -43,8 +46,11 @@ pub(super) struct Node {
     /// When the last poll began, and whether it is under way.
     pub(super) asked_at: Option<Instant>,
     pub(super) is_asked: bool,
-    /// How long the last poll that has ended took.
+    /// The node counts as silent if nothing is heard for this long during that poll.
+    pub(super) patience: Duration,
+    /// How long the last poll that has ended took, and whether it failed.
     pub(super) took: Duration,
+    pub(super) has_failed: bool,
     /// Whether something has happened since then that the node may know more about.
     pub(super) is_doubted: bool,
     /// The id and the newest peer protocol of the last reply; 0 for a protocol before 5.
@@ -82,10 +88,31 @@ impl Node {
         self.said.as_ref().map(|said| said.health)
     }
 
+    pub(super) fn may_fall_silent(&self) -> bool {
+        self.health() != Some(NodeHealth::Silent) || self.unreached_since.is_none()
+    }
+
+    /// Takes the result of a poll, or of its lateness. `said.trouble` keeps an earlier start.
+    pub(super) fn note(&mut self, mut said: Said) {
+        let before = self.said.take();
+        if said.health == NodeHealth::Silent {
+            self.unreached_since.get_or_insert(said.asked_at);
+        } else if before.as_ref().is_some_and(|before| before.health < said.health) {
+            self.backoff.reset();
+            self.unreached_since = None;
+        }
+        if let (Some(trouble), Some((since, _))) =
+            (&mut said.trouble, before.and_then(|it| it.trouble))
+        {
+            trouble.0 = since;
+        }
+        self.said = Some(said);
+    }
+
     /// Whether a request could succeed. Otherwise only polls go to the node.
     fn is_promising(&self, term: u64) -> bool {
         match self.said.as_ref().filter(|said| term <= said.term).map(|said| said.health) {
-            Some(NodeHealth::Silent) => self.unreached_since.is_none(),
+            Some(NodeHealth::Silent) => self.unreached_since.is_none() || self.is_untried,
             Some(NodeHealth::WithoutQuorum) => false,
             Some(NodeHealth::Follows | NodeHealth::Leads) | None => true,
         }
@@ -114,8 +141,9 @@ impl Nodes {
         self.all = vec![node];
     }
 
-    /// Takes the leader of `term` from a poll.
-    pub(super) fn elect(&mut self, leader: Leader, term: u64) {
+    /// Takes the leader of `term` from a poll. `is_old` tells whether a node's silence began well
+    /// before the election, which then cannot be its cause.
+    pub(super) fn elect(&mut self, leader: Leader, term: u64, is_old: impl Fn(Instant) -> bool) {
         let is_at = |node: &&mut Node| match (&leader, &node.member) {
             (Leader::Peer(peer), Some(member)) => {
                 (&peer.member.peer, &peer.member.name) == (&node.contact.0, &member.name)
@@ -126,6 +154,11 @@ impl Nodes {
         self.leader_key = node.as_ref().map(|node| node.key);
         if (&leader, term) != (&self.leader, self.term) {
             node.into_iter().for_each(|node| node.backoff.reset());
+            let elected = self.leader_key.filter(|_| self.term != 0 && self.term != term);
+            for node in &mut self.all {
+                node.is_untried =
+                    Some(node.key) == elected && !node.unreached_since.is_some_and(&is_old);
+            }
             (self.leader, self.term) = (leader, term);
         }
     }
@@ -208,7 +241,8 @@ impl Nodes {
         let leader = self.leader_node()?;
         let blocked_since = leader.blocked_since.filter(|_| in_use != Some(leader.key));
         // The earlier time, or taking the detour could remove the reason for it.
-        let lost_since = blocked_since.into_iter().chain(leader.unreached_since).min();
+        let unreached_since = leader.unreached_since.filter(|_| !leader.is_untried);
+        let lost_since = blocked_since.into_iter().chain(unreached_since).min();
         let relay = lost_since.and_then(|since| {
             let follows = |said: &Said| {
                 (said.health, said.term) == (NodeHealth::Follows, self.term)

@@ -10,7 +10,7 @@ use transport::timing::Timing;
 use super::backoff::longest_pause;
 use super::nodes::{Node, NodeKey, Nodes};
 use super::timers::Timers;
-use super::{Action, StreamEvent, StreamId};
+use super::{Action, Opening, StreamEvent, StreamId};
 
 pub(super) struct Outside {
     pub(super) now: Instant,
@@ -26,8 +26,8 @@ pub(super) struct Outside {
 struct Stream {
     id: StreamId,
     node: NodeKey,
-    /// When it was asked for, until it is open.
-    opening_since: Option<Instant>,
+    /// How and when it was asked for, until it is open.
+    opening: Option<(Opening, Instant)>,
 }
 
 impl Outside {
@@ -37,17 +37,31 @@ impl Outside {
         Self { now, identity, timing, nodes, timers, actions, streams, stream_count }
     }
 
-    /// Has a stream to `node` opened by the action that `open` makes.
-    pub(super) fn open(
-        &mut self,
-        node: NodeKey,
-        open: impl FnOnce(StreamId) -> Action,
-    ) -> StreamId {
+    pub(super) fn open(&mut self, node: NodeKey, opening: Opening) -> StreamId {
         self.stream_count += 1;
         let id = StreamId(self.stream_count);
-        self.streams.push(Stream { id, node, opening_since: Some(self.now) });
-        self.actions.push_back(open(id));
+        self.streams.push(Stream { id, node, opening: Some((opening.clone(), self.now)) });
+        self.actions.push_back(Action::Open(id, opening));
         id
+    }
+
+    /// Since when the oldest stream to `node` has been opening.
+    pub(super) fn opening_since(&self, node: NodeKey) -> Option<Instant> {
+        let streams = self.streams.iter().filter(|stream| stream.node == node);
+        streams.filter_map(|stream| Some(stream.opening.as_ref()?.1)).min()
+    }
+
+    /// Notes that `node` has answered on a connection that was begun at `began`. Nodes admit their
+    /// callers in order, so a stream that was opening well before is stuck, and starts over.
+    pub(super) fn reopen_overtaken(&mut self, node: NodeKey, began: Instant) {
+        for Stream { id, opening, .. } in self.streams.iter_mut().filter(|it| it.node == node) {
+            if let Some((opening, since)) = opening
+                && *since + self.timing.call() < began
+            {
+                *since = self.now;
+                self.actions.extend([Action::Close(*id), Action::Open(*id, opening.clone())]);
+            }
+        }
     }
 
     /// Notes that `node` is tried now.
@@ -82,13 +96,13 @@ impl Outside {
         let Some(known) = self.streams.iter_mut().find(|known| known.id == stream) else {
             return false;
         };
-        let (opening_since, Some(node)) = (known.opening_since.take(), self.nodes.get(known.node))
-        else {
+        let (opening, Some(node)) = (known.opening.take(), self.nodes.get(known.node)) else {
             return true;
         };
+        node.is_untried &= !matches!(opening, Some((Opening::Forward(_), _)));
         if !matches!(event, StreamEvent::Broken) {
             (node.heard_at, node.unreached_since) = (Some(self.now), None);
-        } else if let Some(since) = opening_since {
+        } else if let Some((_, since)) = opening {
             node.unreached_since.get_or_insert(since);
             self.nodes.doubt();
         }

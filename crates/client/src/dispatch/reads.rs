@@ -15,7 +15,8 @@ use transport::forward::message::Reply;
 use transport::pb;
 
 use self::streams::Streams;
-use super::nodes::{LATE_AFTER, NodeKey};
+use super::health::NodeHealth;
+use super::nodes::{LATE_AFTER, Node, NodeKey};
 use super::outside::Outside;
 use super::{Action, StreamEvent, StreamId};
 use crate::read::fetcher::Fetcher;
@@ -70,7 +71,7 @@ impl Reads {
     pub(super) fn handle(&mut self, id: StreamId, event: StreamEvent, outside: &mut Outside) {
         match event {
             StreamEvent::Opened(greeting) => {
-                let number = self.streams.opened(id, greeting.takes_pipelines);
+                let number = self.streams.opened(id, greeting.takes_pipelines, outside.now);
                 if let Some(request) = self.under_way.iter().find(|it| Some(it.number) == number) {
                     outside.actions.push_back(Action::Read(id, request.message.clone()));
                 }
@@ -183,7 +184,17 @@ impl Request {
             return timers.wake_at(self.ask_at);
         }
         let is_new = |node: NodeKey| self.attempts.iter().all(|it| it.node != node);
-        let mut replicas = nodes.replicas().filter(|(node, _)| is_new(node.key));
+        // Followers serve reads until a new leader has admitted the stream for writes. If two nodes
+        // are slow to admit callers, the handshakes of a third would only add to the load.
+        let opening = self.attempts.iter().filter(|it| streams.is_opening(it.stream)).count();
+        let is_new_leader = nodes.leader_node().is_some_and(|it| it.is_untried);
+        let may_open = is_new_term || opening + usize::from(is_new_leader) < 2;
+        let is_cheap = |node: &Node| {
+            let follows = !is_new_leader || node.health() == Some(NodeHealth::Follows);
+            let is_open = || streams.has_shared(node.key, now);
+            if node.is_untried { is_open() } else { follows && (may_open || is_open()) }
+        };
+        let mut replicas = nodes.replicas().filter(|(node, _)| is_new(node.key) && is_cheap(node));
         // While another replica may still answer, a slow one is asked only well after its own
         // usual time, because the attempt that loses costs a connection.
         let has_hope = !self.attempts.is_empty() && !is_new_term;

@@ -1,6 +1,7 @@
 //! Scripted tests of the dispatcher's rules: no socket, no task, and a clock that only the script
 //! moves.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::{BatchHeader, CasUnique, Command, Outcome, Store, Unavailable, UnixMillis, Wanted};
@@ -22,6 +23,7 @@ use crate::write::proposal::Proposal;
 mod aliases;
 mod discovery;
 mod requests;
+mod storms;
 
 const CLUSTER: u64 = 5;
 const STORED: Result<Outcome, Unavailable> = Ok(Outcome::Stored(CasUnique(0)));
@@ -75,6 +77,8 @@ struct Script {
     /// The times at which a new connection was tried, and all polls.
     connections: Vec<Instant>,
     polls: Vec<(Instant, ReplicaId)>,
+    /// The addresses to which a connection for polls is open.
+    polled_at: BTreeSet<String>,
     probes: usize,
 }
 
@@ -160,6 +164,7 @@ impl Script {
             wake_ups: 0,
             connections: Vec::new(),
             polls: Vec::new(),
+            polled_at: BTreeSet::new(),
             probes: 0,
         };
         script.dispatcher = dispatcher(identity, &script, (hear, judge));
@@ -187,18 +192,22 @@ impl Script {
     fn act(&mut self, action: Action) -> Option<Event> {
         let node_of = |stream| self.streams.iter().find(|it| it.0 == stream).map(|it| it.1);
         match action {
-            Action::OpenForward(stream, Route { to: Leader::Peer(to), via }) => {
+            Action::Open(stream, Opening::Forward(Route { to: Leader::Peer(to), via })) => {
                 return self.open(stream, via.unwrap_or(to).id);
             }
-            Action::OpenRead(stream, replica) => {
+            Action::Open(stream, Opening::Read(replica)) => {
                 self.opened_for_reads.push(replica.id);
                 return self.open(stream, replica.id);
             }
             Action::Forward(stream, request) => self.sent.push((stream, node_of(stream)?, request)),
             Action::Read(stream, _) => self.asked.push((stream, node_of(stream)?)),
-            Action::Close(stream) => self.streams.retain(|it| it.0 != stream),
-            Action::Poll { contact, limit, confirms, .. } => {
+            Action::Close(stream) => {
+                self.streams.retain(|it| it.0 != stream);
+                self.later.retain(|it| !matches!(it.1, Event::Stream(of, _) if of == stream));
+            }
+            Action::Poll { contact, limits, confirms, .. } => {
                 let id = contact.0[contact.0.len() - 1..].parse().unwrap();
+                let address = contact.0.clone();
                 self.polls.push((self.now, id));
                 let member = Some(pb::Member { cluster: self.cluster, ..(&member(id)).into() });
                 let reply = Box::new(pb::StatusReply { id, member, ..self.status.clone() });
@@ -206,6 +215,10 @@ impl Script {
                 let is_lost = contact.0.starts_with('n') && self.advertised != Node::Up;
                 let state = if is_lost { self.advertised } else { self.state(id) };
                 let success = Event::Polled(contact, Ok(reply), confirms && self.has_dns);
+                let limit = limits[usize::from(!self.polled_at.remove(&address))];
+                if state == Node::Up || matches!(state, Node::Slow(delay) if delay < limit) {
+                    self.polled_at.insert(address);
+                }
                 return self.call(state, success, failure, limit);
             }
             Action::Probe(peers, asked_by, limit) => {
@@ -219,7 +232,7 @@ impl Script {
                 return Some(Event::Probed(results.collect(), asked_by));
             }
             Action::Forget(_) => {}
-            Action::OpenForward(..) | Action::Find { .. } => panic!("{action:?}"),
+            Action::Open(..) | Action::Find { .. } => panic!("{action:?}"),
         }
         None
     }
@@ -236,7 +249,7 @@ impl Script {
         };
         let [opened, broken] = [StreamEvent::Opened(greeting), StreamEvent::Broken]
             .map(|it| Event::Stream(stream, it));
-        self.call(self.state(id), opened, broken, ms(2000))
+        self.call(self.state(id), opened, broken, Timing::default().overloaded_call())
     }
 
     fn call(&mut self, state: Node, up: Event, down: Event, limit: Duration) -> Option<Event> {

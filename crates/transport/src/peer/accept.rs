@@ -81,6 +81,20 @@ struct Opened {
     is_agent: bool,
 }
 
+impl Opened {
+    /// `None` if the caller is silent, or has left. The time in the queue is not held against it,
+    /// because it would only call again.
+    async fn await_turn(&mut self, turns: &Turns, refusals: &Refusals) -> Option<()> {
+        if self.is_agent {
+            // A turn is of no use if this thread must wait for another one to see the bytes.
+            self.stream.move_to(&Handle::current()).ok()?;
+        }
+        let Wire::Tcp(stream) = &self.stream else { return Some(()) };
+        in_time(stream.readable(), self.address, refusals).await?;
+        turns.wait(stream).await.ok()
+    }
+}
+
 /// The queues of the two servers, and the limits of their connections.
 #[derive(Clone)]
 struct Servers {
@@ -235,13 +249,16 @@ impl PeerAcceptor {
         self.silent.begin(opening.boxed(), &self.refusals);
     }
 
-    fn begin(&mut self, opened: Opened) {
+    fn begin(&mut self, mut opened: Opened) {
         let (tls, refusals) = (self.tls.clone(), Arc::clone(&self.refusals));
         let (servers, address) = (self.servers.clone(), opened.address);
         let handshakes = if opened.is_agent { &mut self.of_agents } else { &mut self.of_nodes };
         let turns = handshakes.turns.clone();
         let admitting = async move {
-            let shaken = handshake(tls.as_deref(), opened, &turns, &servers.agents_runtime);
+            if tls.is_some() && opened.await_turn(&turns, &refusals).await.is_none() {
+                return;
+            }
+            let shaken = handshake(tls.as_deref(), opened, &servers.agents_runtime);
             if let Some(stream) = in_time(shaken, address, &refusals).await {
                 servers.admit(stream, address, tls.is_some(), &refusals).await;
             }
@@ -317,23 +334,21 @@ impl Listen for Sockets {
 async fn handshake(
     tls: Option<&PeerTls>,
     Opened { mut stream, address, is_agent }: Opened,
-    turns: &Turns,
     agents: &Handle,
 ) -> io::Result<PeerStream> {
-    match (tls, &mut stream) {
-        (None, Wire::Tcp(stream)) => check_user(address, stream).await?,
-        (Some(_), Wire::Tcp(stream)) => turns.wait(stream).await?,
-        (_, Wire::Other(_)) => {}
-    }
-    if is_agent {
-        stream.move_to(agents)?;
+    if let (None, Wire::Tcp(stream)) = (tls, &mut stream) {
+        check_user(address, stream).await?;
     }
     let mut stream = match tls {
         None => PeerStream::plain(stream),
         Some(tls) => PeerStream::tls(TlsAcceptor::from(tls.server()).accept(stream).await?),
     };
     stream.peek().await?;
-    Ok(if is_agent { stream.of_agent(address.ip()) } else { stream })
+    if !is_agent {
+        return Ok(stream);
+    }
+    stream.move_to(agents)?;
+    Ok(stream.of_agent(address.ip()))
 }
 
 /// Refuses other users of this machine, because a password or a file mode may protect the items

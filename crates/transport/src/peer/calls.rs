@@ -2,11 +2,12 @@
 //!
 //! A failure to connect, a refusal and silence are all a [`Status`]; silence is `DeadlineExceeded`.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use engine::STATE_VERSION;
 use prost::Message;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
 use crate::pb;
@@ -124,6 +125,26 @@ impl Channels {
         let channel = self.open(address, name, Traffic::Forward)?;
         let asked = pb::STATUS.ask(channel, greeting(request));
         self.forget_silent(address, name, self.within(limit, asked).await)
+    }
+
+    /// As [`Channels::status_at`], with one timeout on an open connection, which may be stuck in
+    /// TCP's backoff, and a longer one on a new connection, which may wait for its handshake.
+    pub async fn poll(
+        &self,
+        address: &str,
+        name: Option<&str>,
+        request: pb::StatusRequest,
+        [if_open, if_new]: [Duration; 2],
+    ) -> Result<pb::StatusReply, Status> {
+        let (channel, began) = (self.open(address, name, Traffic::Forward)?, Instant::now());
+        let mut asked = pin!(pb::STATUS.ask(channel, greeting(request)));
+        if let Ok(reply) = timeout(if_open, &mut asked).await {
+            return reply;
+        }
+        let limit = if Some(began) <= self.dialed_at(address, name) { if_new } else { if_open };
+        self.within(limit.saturating_sub(if_open), asked)
+            .await
+            .inspect_err(|_| self.forget(address, name))
     }
 
     /// Asks `member` for the status of its cluster, which is empty if `member` is too old to say

@@ -15,7 +15,7 @@ use tonic::{Request, Status};
 use crate::env::alarm::Alarm;
 use crate::env::throttle::Throttle;
 use crate::env::world::Net;
-use crate::peer::dial::Dial;
+use crate::peer::dial::{Dial, DialedAt};
 use crate::peer::identity::Identity;
 use crate::peer::member::{Member, ReplicaId};
 use crate::peer::refusals::Refusals;
@@ -37,8 +37,8 @@ pub struct Channels {
     tls: Mutex<Option<Arc<PeerTls>>>,
     /// Limits the log lines about refused connections.
     pub refusals: Arc<Refusals>,
-    /// Each with the time of its first use. The map is ordered, so that a simulation closes the channels in the same order in each run.
-    channels: Mutex<BTreeMap<Target, (Channel, Instant)>>,
+    /// The map is ordered, so that a simulation closes the channels in the same order in each run.
+    channels: Mutex<BTreeMap<Target, (Channel, DialedAt)>>,
     /// The timeout for connecting, and for the answer to a keepalive ping. Agents apply it only to
     /// the TCP handshake.
     pub patience: Duration,
@@ -52,6 +52,16 @@ struct Target {
     /// The node that must answer there, if it is known.
     name: Option<String>,
     traffic: Traffic,
+}
+
+impl Target {
+    fn forward(address: &str, name: Option<&str>) -> Self {
+        Self {
+            address: address.to_owned(),
+            name: name.map(str::to_owned),
+            traffic: Traffic::Forward,
+        }
+    }
 }
 
 /// Each kind of traffic has its own connection, so that a snapshot cannot delay a heartbeat.
@@ -104,8 +114,7 @@ impl Channels {
     /// The timeout for opening a stream. An attempt that is given up has cost the node as much as
     /// one that succeeds, and all agents open their streams at once after an election.
     pub(super) fn open_limit(&self) -> Duration {
-        let call = self.timing.call();
-        if self.is_of_agent { call.max(self.timing.budget) } else { call }
+        if self.is_of_agent { self.timing.overloaded_call() } else { self.timing.call() }
     }
 
     /// A timer for the periods between messages.
@@ -148,7 +157,9 @@ impl Channels {
             refusals,
             net: Arc::clone(&self.net),
             throttle: None,
-            tcp_limit: None,
+            // A machine that is up completes the TCP handshake at once, however busy its node is.
+            tcp_limit: self.is_of_agent.then_some(self.patience),
+            dialed_at: DialedAt::default(),
         }
     }
 
@@ -169,9 +180,9 @@ impl Channels {
         if let Some((channel, _)) = channels.get(&target) {
             return Ok(channel.clone());
         }
-        let channel =
-            self.connect(self.dial(target.address.clone(), target.name.clone()), traffic)?;
-        channels.insert(target, (channel.clone(), Instant::now()));
+        let dial = self.dial(target.address.clone(), target.name.clone());
+        let (dialed_at, channel) = (Arc::clone(&dial.dialed_at), self.connect(dial, traffic)?);
+        channels.insert(target, (channel.clone(), dialed_at));
         Ok(channel)
     }
 
@@ -192,8 +203,6 @@ impl Channels {
             Traffic::Forward | Traffic::Checks => (KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT),
             Traffic::Bulk => (KEEP_ALIVE_INTERVAL, BULK_PING_TIMEOUT),
         };
-        // A machine that is up completes the TCP handshake at once, however busy its node is.
-        let dial = Dial { tcp_limit: self.is_of_agent.then_some(self.patience), ..dial };
         let patience = if self.is_of_agent { self.timing.overloaded_call() } else { self.patience };
         Ok(endpoint
             .connect_timeout(patience)
@@ -208,23 +217,21 @@ impl Channels {
 
     /// Drops the [`Traffic::Forward`] channel to `address`, so that the next call reconnects.
     pub fn forget(&self, address: &str, name: Option<&str>) {
-        self.forget_older(address, name, Duration::ZERO);
+        self.channels.lock().remove(&Target::forward(address, name));
     }
 
     /// As [`Channels::forget`], after a timeout. An agent keeps a connection that may still be
     /// opening, because another handshake would only wait behind this one.
     pub(super) fn give_up(&self, address: &str, name: Option<&str>) {
-        let age = if self.is_of_agent { self.open_limit() } else { Duration::ZERO };
-        self.forget_older(address, name, age);
+        let is_young = |at: Instant| self.is_of_agent && at.elapsed() < self.timing.budget;
+        if !self.dialed_at(address, name).is_some_and(is_young) {
+            self.forget(address, name);
+        }
     }
 
-    fn forget_older(&self, address: &str, name: Option<&str>, age: Duration) {
-        let (address, name) = (address.to_owned(), name.map(str::to_owned));
-        let target = Target { address, name, traffic: Traffic::Forward };
-        let mut channels = self.channels.lock();
-        if channels.get(&target).is_some_and(|(_, since)| age <= since.elapsed()) {
-            channels.remove(&target);
-        }
+    /// When the [`Traffic::Forward`] channel to `address` last began to connect.
+    pub(super) fn dialed_at(&self, address: &str, name: Option<&str>) -> Option<Instant> {
+        *self.channels.lock().get(&Target::forward(address, name))?.1.lock()
     }
 }
 
@@ -324,6 +331,7 @@ pub const WINDOW_LEN: u32 = 8 * 1024 * 1024;
 #[cfg(test)]
 mod tests {
     use futures_util::future::BoxFuture;
+    use tokio::io::{DuplexStream, duplex};
 
     use super::*;
     use crate::env::world::{Wire, World};
@@ -359,6 +367,37 @@ mod tests {
         let (began, request) = (Instant::now(), crate::pb::StatusRequest::default());
         channels.status_at("n1:1", None, request, timing.overloaded_call()).await.unwrap_err();
         assert_eq!(began.elapsed(), timing.connection());
+    }
+
+    /// Accepts connections, and never replies.
+    #[derive(Default)]
+    struct Mute(Mutex<Vec<DuplexStream>>);
+
+    impl Net for Mute {
+        fn connect(&self, _: &str) -> BoxFuture<'static, std::io::Result<Wire>> {
+            let (near, far) = duplex(4096);
+            self.0.lock().push(far);
+            Box::pin(async { Ok(Wire::Other(Box::new(near))) })
+        }
+
+        fn sent(&self) -> u64 {
+            0
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_poll_waits_longer_on_a_new_connection() {
+        let (identity, timing) = (Arc::new(Identity::for_tests()), Timing::default());
+        let channels =
+            Channels::new(identity, timing, Arc::<Mute>::default(), None, Arc::default())
+                .of_agent();
+        channels.status_at("n1:1", None, Default::default(), timing.call()).await.unwrap_err();
+        let limits = [2, 5].map(Duration::from_secs);
+        for want in limits {
+            let began = Instant::now();
+            channels.poll("n1:1", None, Default::default(), limits).await.unwrap_err();
+            assert_eq!(began.elapsed(), want);
+        }
     }
 
     #[tokio::test]

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
+use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
@@ -36,7 +38,12 @@ pub struct Dial {
     pub throttle: Option<Arc<Throttle>>,
     /// A shorter timeout for the part before the TLS handshake.
     pub tcp_limit: Option<Duration>,
+    /// When the channel last began to connect.
+    pub dialed_at: DialedAt,
 }
+
+/// Shared by the clones of a [`Dial`].
+pub type DialedAt = Arc<Mutex<Option<Instant>>>;
 
 impl Dial {
     /// Connects to the peer.
@@ -101,6 +108,7 @@ impl Service<Uri> for Dial {
     }
 
     fn call(&mut self, _address: Uri) -> Self::Future {
+        *self.dialed_at.lock() = Some(Instant::now());
         let connecting = self.clone().connect();
         Box::pin(async { Ok(TokioIo::new(connecting.await?)) })
     }

@@ -33,13 +33,13 @@ pub(super) struct Handshakes<T> {
 pub(super) struct Turns(Arc<Mutex<()>>);
 
 impl Turns {
-    /// Waits until the node should sign for `caller`. No caller can hold up the next one.
+    /// Waits until the node should sign for `caller`, which must be readable. No caller can hold
+    /// up the next one.
     ///
     /// # Errors
     ///
     /// If the caller has left meanwhile.
     pub(super) async fn wait(&self, caller: &TcpStream) -> io::Result<()> {
-        caller.readable().await?;
         let _turn = self.0.lock().await;
         // Handshakes that have begun go first.
         yield_now().await;

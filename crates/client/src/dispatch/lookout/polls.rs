@@ -5,11 +5,12 @@
 //! hundreds of agents do not take its CPU time. A node that replies late is asked later, and gets
 //! more time.
 //!
-//! A poll times out after 300 ms while a request waits, and otherwise after a second. The timeout
-//! grows to half of an outage, up to the operation budget. It also grows to three times the node's
-//! last poll, up to [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call). While
-//! all nodes are silent, one follower keeps to the budget: the agent may be cut off behind a proxy
-//! that accepts connections, and needs only one node to serve again.
+//! A node counts as silent when a poll is late: after 300 ms while a request waits, otherwise after
+//! a second, or after three times its last poll if that is longer. The poll goes on, because giving
+//! it up costs a handshake. It fails after the operation budget, or after
+//! [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call) if it needs a new
+//! connection. While all nodes are silent, one follower keeps to the budget: the agent may be cut
+//! off behind a proxy that accepts connections, and needs only one node to serve again.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use super::Lookout;
 use crate::dispatch::Action;
 use crate::dispatch::backoff::PAUSE_MIN;
 use crate::dispatch::health::NodeHealth;
-use crate::dispatch::nodes::{LATE_AFTER, Node, NodeKey, Nodes};
+use crate::dispatch::nodes::{LATE_AFTER, Node, NodeKey, Said};
 use crate::dispatch::outside::Outside;
 
 impl Lookout {
@@ -49,10 +50,42 @@ impl Lookout {
             let Some(node) = outside.nodes.all.get(place).filter(|it| !it.is_asked) else {
                 continue;
             };
-            match self.due(node, &outside.nodes, waiting_since, is_busy) {
+            match self.due(node, outside, waiting_since, is_busy) {
                 Some(due) if outside.now < due => outside.timers.wake_at(due),
                 Some(_) | None => self.poll(node.key, is_busy, outside),
             }
+        }
+    }
+
+    /// Takes the nodes whose polls are late for silent. One whose streams have carried a message
+    /// since may only be slow to admit the poll, unless a write is `waiting_since` as long.
+    pub(in crate::dispatch) fn note_silence(
+        &mut self,
+        waiting_since: Option<Instant>,
+        outside: &mut Outside,
+    ) {
+        let Outside { now, nodes, timers, .. } = outside;
+        let mut is_news = false;
+        for node in nodes.all.iter_mut().filter(|node| node.is_asked && node.may_fall_silent()) {
+            let is_heard = node.asked_at < node.heard_at;
+            let since = if is_heard {
+                waiting_since.and(waiting_since.max(node.heard_at))
+            } else {
+                node.asked_at
+            };
+            let Some(asked_at) = since else { continue };
+            if *now < asked_at + node.patience {
+                timers.wake_at(asked_at + node.patience);
+                continue;
+            }
+            let (health, trouble) =
+                (NodeHealth::Silent, Some((asked_at, "no answer in time".to_owned())));
+            node.note(Said { health, is_member: false, term: nodes.term, asked_at, trouble });
+            is_news = true;
+        }
+        if is_news {
+            self.update_nodes(outside);
+            self.update_health(outside);
         }
     }
 
@@ -60,20 +93,28 @@ impl Lookout {
     fn due(
         &self,
         node: &Node,
-        nodes: &Nodes,
+        outside: &Outside,
         waiting_since: Option<Instant>,
         is_busy: bool,
     ) -> Option<Instant> {
-        let (asked_at, pauses) = (node.asked_at?, nodes.pauses(node, !is_busy && !node.is_doubted));
+        let (nodes, is_silent) = (&outside.nodes, node.health() == Some(NodeHealth::Silent));
+        let is_queued = waits_for_admission(outside);
+        let is_idle = !is_busy || is_queued;
+        let (asked_at, pauses) = (node.asked_at?, nodes.pauses(node, is_idle && !node.is_doubted));
+        // While another node knows the leader, a silent follower has no news.
+        let is_needless = is_silent
+            && node.peer.is_some()
+            && self.health.borrow().led_since.is_some()
+            && nodes.leader_node().is_some_and(|leader| leader.key != node.key);
+        let every = if self.has_few_nodes { ASK_FEW_EVERY } else { ASK_EVERY };
         let slowness = nodes.slowness(node);
         let due = match (self.outage_since, waiting_since) {
+            _ if !node.is_doubted && (is_needless || is_queued && !is_busy) => asked_at + every,
             (Some(since), _) => pauses.after(asked_at, since.max(self.news_at)),
             (None, _) if node.is_doubted => asked_at + PAUSE_MIN,
             (None, Some(since)) => pauses.after(asked_at, since).max(since + LATE_AFTER + slowness),
-            (None, None) if self.has_few_nodes => asked_at + ASK_FEW_EVERY,
-            (None, None) => asked_at + ASK_EVERY,
+            (None, None) => asked_at + every,
         };
-        let is_silent = node.health() == Some(NodeHealth::Silent);
         let rested_at = if is_silent {
             node.backoff.due(pauses)
         } else {
@@ -83,7 +124,7 @@ impl Lookout {
     }
 
     fn poll(&self, key: NodeKey, is_busy: bool, outside: &mut Outside) {
-        let Outside { now, identity, timing, nodes, actions, .. } = outside;
+        let Outside { now, identity, timing, nodes, timers, actions, .. } = outside;
         let awaits_term =
             self.outage_since.filter(|_| nodes.term != 0).map_or(0, |_| nodes.term + 1);
         let request = pb::StatusRequest {
@@ -92,21 +133,32 @@ impl Lookout {
             agent: self.report.clone(),
             ..Default::default()
         };
-        // The calls of hundreds of agents may be the cause of an outage, and each timeout costs a new
-        // connection. So it is short only for requests that wait, and grows with the outage and with
-        // the time that the node needs.
         let is_hurried = nodes.hurried(identity.id) == Some(key);
-        let longest = if is_hurried { timing.budget } else { timing.overloaded_call() };
         let Some(node) = nodes.get(key) else { return };
-        let outage = self.outage_since.map_or(Duration::ZERO, |since| *now - since);
+        let has_hung = timing.call() <= node.took;
+        let longest = if is_hurried && has_hung { timing.budget } else { timing.overloaded_call() };
         let least = if is_busy { Duration::ZERO } else { timing.budget / 2 };
-        let needed = (3 * node.took).min(longest);
-        let limit = least.max(outage / 2).min(timing.budget).max(needed).max(timing.call());
+        node.patience = (3 * node.took).clamp(least, longest).max(timing.call());
+        let limits = [timing.budget, longest].map(|limit| limit.max(node.patience));
+        if node.may_fall_silent() {
+            timers.wake_at(*now + node.patience);
+        }
         (node.asked_at, node.is_asked, node.is_doubted) = (Some(*now), true, false);
         let (contact, request) = (node.contact.clone(), Box::new(request));
         let confirms = self.has_stranger_at(&contact);
-        actions.push_back(Action::Poll { contact, request, limit, confirms });
+        actions.push_back(Action::Poll { contact, request, limits, confirms });
     }
+}
+
+/// Whether a stream waits for its handshake at a leader that is new, or has replied since. Frequent
+/// polls would only take that leader's time, and a stream that fails has all nodes polled.
+fn waits_for_admission(outside: &Outside) -> bool {
+    let Some(leader) = outside.nodes.leader_node() else { return false };
+    let led_at =
+        leader.said.as_ref().filter(|it| it.health == NodeHealth::Leads).map(|it| it.asked_at);
+    outside
+        .opening_since(leader.key)
+        .is_some_and(|since| leader.is_untried || Some(since) <= led_at)
 }
 
 const ASK_EVERY: Duration = Duration::from_secs(5);

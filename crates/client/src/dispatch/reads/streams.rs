@@ -19,7 +19,7 @@ use transport::peer::member::{Peer, ReplicaId};
 
 use crate::dispatch::nodes::{LATE_AFTER, NodeKey};
 use crate::dispatch::outside::Outside;
-use crate::dispatch::{Action, StreamId};
+use crate::dispatch::{Action, Opening, StreamId};
 
 /// The streams, by their last use. The last is used first, so that the others are closed.
 #[derive(Default)]
@@ -50,8 +50,9 @@ impl Stream {
     }
 
     fn closes_at(&self, is_last: impl FnOnce() -> bool) -> Option<Instant> {
-        if Canary::HandshakesWasted.is_planted() && !self.is_open && self.asked.is_empty() {
-            return Some(self.used_at);
+        if !self.is_open {
+            let is_wasted = Canary::HandshakesWasted.is_planted() && self.asked.is_empty();
+            return is_wasted.then_some(self.used_at);
         }
         if self.asked.iter().any(|it| it.number.is_some()) || self.asked.is_empty() && is_last() {
             return None;
@@ -65,6 +66,10 @@ impl Streams {
     /// Whether a stream to `node` takes further small requests.
     pub(super) fn has_shared(&self, node: NodeKey, now: Instant) -> bool {
         self.0.iter().any(|stream| stream.to.0 == node && stream.is_shared(now))
+    }
+
+    pub(super) fn is_opening(&self, id: StreamId) -> bool {
+        self.0.iter().any(|stream| stream.id == id && !stream.is_open)
     }
 
     /// Sends a request, or opens a stream for it.
@@ -87,7 +92,7 @@ impl Streams {
                 Stream { used_at: now, ..stream }
             }
             None => {
-                let id = outside.open(node, |id| Action::OpenRead(id, peer));
+                let id = outside.open(node, Opening::Read(peer));
                 let asked = VecDeque::new();
                 Stream { id, to, is_open: false, takes_pipelines: false, asked, used_at: now }
             }
@@ -100,10 +105,15 @@ impl Streams {
     }
 
     /// Returns the request that has waited for the stream, and must be sent now.
-    pub(super) fn opened(&mut self, id: StreamId, takes_pipelines: bool) -> Option<u64> {
+    pub(super) fn opened(
+        &mut self,
+        id: StreamId,
+        takes_pipelines: bool,
+        now: Instant,
+    ) -> Option<u64> {
         let stream = self.0.iter_mut().find(|stream| stream.id == id)?;
         debug_assert!(stream.asked.len() <= 1, "a stream was shared before it was open");
-        (stream.is_open, stream.takes_pipelines) = (true, takes_pipelines);
+        (stream.is_open, stream.takes_pipelines, stream.used_at) = (true, takes_pipelines, now);
         stream.asked.front()?.number
     }
 

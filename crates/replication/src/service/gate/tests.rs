@@ -91,6 +91,7 @@ impl Under {
         let dial = Dial {
             throttle: None,
             tcp_limit: None,
+            dialed_at: Arc::default(),
             address: self.address.to_string(),
             name: name.map(str::to_owned),
             tls: tls.map(Arc::new),
