@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use canary::Canary;
 use consensus::raft::check::PADDING_LEN_MAX;
+use consensus::raft::quorum::majority;
 use consensus::raft::replica::Replica;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -127,6 +128,12 @@ impl SlowNodes {
             return;
         }
         replica.check(view.id(), Some(What::Slow(finding))).await;
+        // While the quorum needs this disk, an election would wait for it several times, in vain.
+        if finding.cause() == Cause::Disk
+            && examinees(&replica).len() < majority(view.voters().len())
+        {
+            return;
+        }
         tracing::warn!("transferring leadership to {name}: this node is slow");
         let moved = self.members.move_leader(name).await;
         if let Err(error) = &moved {
