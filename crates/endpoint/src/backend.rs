@@ -107,11 +107,15 @@ impl Backend for AgentBackend {
         }
     }
 
+    fn is_preparing(&self) -> bool {
+        self.mover.as_ref().is_some_and(ConnectionMigration::has_waiting_write)
+    }
+
     async fn ready(&self) -> Result<(), Unavailable> {
-        if let Some(mover) = &self.mover {
-            mover.settle(&self.agent).await?;
+        match &self.mover {
+            Some(mover) if mover.has_waiting_write() => mover.settle(&self.agent).await,
+            Some(_) | None => self.agent.ready().await,
         }
-        self.agent.ready().await
     }
 
     fn outage(&self) -> Option<Unavailable> {

@@ -122,6 +122,10 @@ impl ConnectionMigration {
         ));
     }
 
+    pub(crate) fn has_waiting_write(&self) -> bool {
+        matches!(*self.next.lock(), PendingWrite::Asked(_))
+    }
+
     /// Moves the item of the waiting write, if a write waits.
     pub(crate) async fn settle(&self, agent: &Agent) -> Result<(), Unavailable> {
         let asked = std::mem::take(&mut *self.next.lock());

@@ -68,6 +68,12 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// [`Backend::ready`] if there is none, and try again.
     fn propose(&self, command: &Command<'_>, since: Instant) -> Result<Self::Proposal, Full>;
 
+    /// Whether the last [`Full`] asks for [`Backend::ready`] at once, because earlier proposals
+    /// are not its cause.
+    fn is_preparing(&self) -> bool {
+        false
+    }
+
     /// Waits until [`Backend::propose`] has room again. Ready in bounded time, like a proposal.
     ///
     /// # Errors

@@ -317,6 +317,10 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             if let Poll::Ready(result) = poll(&mut self.session, cx) {
                 return Poll::Ready(result);
             }
+            if self.session.owes_answers() {
+                // An error of the socket shows again after this wait.
+                let _ = self.poll(cx, Need::Flush);
+            }
             self.read_ahead(cx);
             ready!(limit.as_mut().map_or(Poll::Pending, |limit| limit.as_mut().poll(cx)));
             Poll::Ready(Err(Unavailable::Timeout))

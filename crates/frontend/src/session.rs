@@ -569,7 +569,7 @@ impl<B: Backend> Session<B> {
                 }
                 Ok(())
             }
-            Err(Full) if self.pending.is_empty() => Err(Need::Room),
+            Err(Full) if self.pending.is_empty() || self.backend.is_preparing() => Err(Need::Room),
             Err(Full) => Err(Need::AnAnswer),
         }
     }
