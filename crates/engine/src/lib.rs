@@ -117,7 +117,9 @@ pub use outcome::{Applied, CorruptOutcomes, MetaOutcome, Outcome, Outcomes, Shar
 pub use part::{Part, map_hash};
 pub use reader::Reader;
 pub use refused_flush::{has_flush, without_flushes};
-pub use removals::{Cause, Fate, Gap, Horizon, KeyHistory, Removal};
+pub use removals::{
+    Cause, Fate, Gap, Horizon, KeyHistory, MassLoss, Removal, SessionEnds, is_session,
+};
 pub use reserves::{ReserveStats, Reserves};
 pub use share::{Share, Slice};
 pub use snapshot::{Chunk, CorruptSnapshot, Frozen, Restored, Restorer};

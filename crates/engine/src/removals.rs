@@ -16,15 +16,18 @@
 //! 3. The writer removes an item under the history's lock, which it takes before that of a stripe.
 //!    So a reader never finds the item gone and an earlier record in place.
 
-mod rank;
+pub(crate) mod rank;
 mod records;
+mod sessions;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
 pub(crate) use self::rank::Rank;
+pub use self::rank::is_session;
 use self::records::Records;
+pub use self::sessions::{MassLoss, SessionEnds};
 use crate::hash::hash;
 use crate::item::Deadline;
 use crate::{Database, Item, LogPosition, Reader, Settings, UnixMillis};
@@ -103,6 +106,8 @@ pub enum Fate {
 pub struct KeyHistory {
     /// The state of the key.
     pub fate: Fate,
+    /// The last known eviction or flush of a session under the key, before the item of `fate`.
+    pub earlier_loss: Option<Removal>,
     /// The limit of the knowledge.
     pub horizon: Horizon,
     /// The last known flush of the key's database, whether the key had an item then or not.
@@ -115,6 +120,7 @@ pub struct KeyHistory {
 #[derive(Debug)]
 pub(crate) struct Removals {
     records: Records,
+    pub(crate) sessions: SessionEnds,
     horizon: Horizon,
     /// The last flushes with their watermarks, oldest first, because items are reclaimed later.
     watermarks: VecDeque<(LogPosition, Removal)>,
@@ -137,6 +143,7 @@ impl Removals {
     pub(crate) fn new(horizon: Horizon, watermark: LogPosition, memory_limit: u64) -> Self {
         Self {
             records: Records::new(memory_limit),
+            sessions: SessionEnds::new(horizon),
             horizon,
             watermarks: VecDeque::new(),
             forgotten_below: watermark,
@@ -208,6 +215,11 @@ impl Horizon {
 }
 
 impl Reader {
+    /// How sessions have ended, as far as this replica knows.
+    pub fn session_ends(&self) -> SessionEnds {
+        self.shared.removals.lock().sessions
+    }
+
     /// The history of `key` for a reader at `at`; `None` if this cluster does not serve the key.
     /// It does not count as a use of the item.
     pub fn history(&self, key: &[u8], at: UnixMillis) -> Option<KeyHistory> {
@@ -218,13 +230,15 @@ impl Reader {
         let stripe = self.shared.stripe(hash).read();
         self.shared.serves(key).then_some(())?;
         let gone = |removal: Option<Removal>| removal.map_or(Fate::Unknown, Fate::Removed);
-        let fate = match stripe.find(hash, |slot| slot.data.key() == key) {
+        let slot = stripe.find(hash, |slot| slot.data.key() == key);
+        let fate = match slot {
             Some(slot) if times.is_live(slot.order, slot.deadline, at) => Fate::Exists(slot.item()),
             Some(slot) => gone(removals.end_of(slot.order, slot.deadline, times.flush_at)),
             None => gone(removals.records.get(hash)),
         };
         Some(KeyHistory {
             fate,
+            earlier_loss: removals.records.earlier_loss(hash, slot.is_some()),
             horizon: removals.horizon.or_overflow(removals.records.displaced_until(hash)),
             last_flush: removals.last_flushes.get(&Database::split(key).0).copied(),
             reserve: reserve.map(|(prefix, _)| prefix.to_vec()),

@@ -6,7 +6,7 @@
 //! from state version 9 on, if there is a session reserve: percent u8 (1 to 100)
 //! ```
 
-mod session_keys;
+pub(crate) mod session_keys;
 
 use std::collections::BTreeMap;
 

@@ -211,6 +211,8 @@ impl StateMachine {
             items: totals.items,
             total_items: counters.total_items,
             bytes: self.cache.store.bytes(),
+            sessions: self.cache.store.sessions.count,
+            session_bytes: self.cache.store.sessions.bytes,
             memory_limit: self.cache.memory_limit(),
             evictions: counters.evicted_unexpired,
             evicted_unexpired: counters.evicted_unexpired,

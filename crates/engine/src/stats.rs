@@ -19,6 +19,10 @@ pub struct EngineStats {
     /// Accounted bytes of the items held; never above `memory_limit`, unless that was lowered
     /// under `-M`.
     pub bytes: u64,
+    /// The items held that [look like sessions](crate::is_session).
+    pub sessions: u64,
+    /// Accounted bytes of those items.
+    pub session_bytes: u64,
     /// The limit in force, in bytes.
     pub memory_limit: u64,
     /// Items evicted for memory.

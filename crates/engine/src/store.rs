@@ -1,6 +1,7 @@
 //! The items and the orders over them, kept in step.
 
 mod distinct;
+mod sessions;
 mod unsorted;
 
 use std::fmt;
@@ -8,6 +9,7 @@ use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
+pub(crate) use self::sessions::HeldSessions;
 pub(crate) use self::unsorted::Unsorted;
 use crate::accounting::{MemoryRules, Totals};
 use crate::eviction::{Class, Place, Policy, Queues, Segment, Shortage, Writer};
@@ -28,6 +30,7 @@ pub(crate) struct Items {
     pub(crate) queues: Queues,
     pub(crate) policy: Policy,
     totals: Totals,
+    pub(crate) sessions: HeldSessions,
     pub(crate) rules: MemoryRules,
     pub(crate) distinct: distinct::DistinctHashes,
 }
@@ -78,8 +81,9 @@ impl Items {
     pub(crate) fn new() -> Self {
         let shared = Arc::new(Stripes::new());
         let fronts = Tournament::new(shared.stripes().map(|_| Rank::NONE));
-        let (queues, policy, totals, distinct) = Default::default();
-        Self { shared, fronts, queues, policy, totals, rules: MemoryRules::First, distinct }
+        let (queues, policy, totals, sessions, distinct) = Default::default();
+        let rules = MemoryRules::First;
+        Self { shared, fronts, queues, policy, totals, sessions, rules, distinct }
     }
 
     pub(crate) fn totals(&self) -> Totals {
@@ -170,6 +174,7 @@ impl Items {
         self.distinct.forget(&version);
         let slot = new_slot(version);
         self.totals.replace(&Totals::default(), &Totals::of(&slot));
+        self.sessions.insert(&slot, class.group);
         let place = Place::of(&slot, class);
         with_stripe(&self.shared, &mut self.fronts, hash, |stripe| stripe.insert(hash, slot));
         self.requeue(hash, None, Some(place));
@@ -233,14 +238,16 @@ impl Items {
         self.change(found, |slot| slot.bits.set_marks(marks));
     }
 
-    pub(crate) fn remove(&mut self, found: &ItemHead) -> Option<Slot> {
+    /// Returns the item, and whether it was a session.
+    pub(crate) fn remove(&mut self, found: &ItemHead) -> Option<(Slot, bool)> {
         let slot = with_stripe(&self.shared, &mut self.fronts, found.hash, |stripe| {
             stripe.remove(found.hash, found.order)
         })?;
         self.totals.replace(&Totals::of(&slot), &Totals::default());
         let class = self.queues.class_of(&slot, self.policy.reserves());
         self.requeue(found.hash, Some(Place::of(&slot, class)), None);
-        Some(slot)
+        let is_session = self.sessions.remove(&slot, class.group);
+        Some((slot, is_session))
     }
 
     /// Removes from the stripes of these lanes the items for whose key `goes` returns true.
@@ -299,6 +306,7 @@ impl Items {
                 Place { segment: slot.bits.segment(), order: slot.order, ..old }
             } else {
                 totals.replace(&old_totals, &Totals::of(slot));
+                self.sessions.resize(slot, class.group, data_len);
                 Place::of(slot, Class::in_group(class.group, slot.data.len()))
             };
             (old, result, new)
@@ -356,6 +364,8 @@ impl Items {
             }
         }
         assert_eq!((totals, fronts), (self.totals, self.fronts.root()));
+        let sessions = HeldSessions::of(&self.shared, self.policy.reserves());
+        assert_eq!(sessions, HeldSessions { added: 0, ..self.sessions });
         let used = self.queues.views().iter().filter(|view| view.bytes() != 0);
         assert!(used.eq(Queues::of(&self.shared, self.policy.reserves()).views()));
     }

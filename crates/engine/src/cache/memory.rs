@@ -7,7 +7,7 @@ use crate::eviction::frozen::v6;
 use crate::eviction::{Class, Queues, Segment, Writer};
 use crate::item::Deadline;
 use crate::shared::Times;
-use crate::store::ItemHead;
+use crate::store::{HeldSessions, ItemHead};
 use crate::{Outcome, ReserveStats, Reserves};
 
 impl Cache {
@@ -79,6 +79,7 @@ impl Cache {
         let prefixes = self.store.policy.reserves().groups().map(|(prefix, _)| prefix);
         if prefixes.ne(reserves.groups().map(|(prefix, _)| prefix)) {
             self.store.queues = Queues::of(&self.store.shared, &reserves);
+            self.store.sessions = HeldSessions::of(&self.store.shared, &reserves);
         }
         let limit = self.memory_limit();
         self.store.policy.set_reserves(reserves, self.store.queues.views(), limit);

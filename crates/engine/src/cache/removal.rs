@@ -5,7 +5,7 @@ use crate::eviction::Segment;
 use crate::removals::{Rank, Removals};
 use crate::slot::Slot;
 use crate::store::ItemHead;
-use crate::{Cause, Gap, Horizon, Removal};
+use crate::{Cause, Gap, Horizon, Removal, is_session};
 
 impl Cache {
     /// Removes a live item at the request of the command's origin.
@@ -28,15 +28,21 @@ impl Cache {
     /// Notes an item of the command's key that was acknowledged with a deadline in the past.
     pub(super) fn note_never_stored(&self, key: &[u8], value_len: usize) {
         let is_reserved = self.store.policy.reserves().group_of(key) != 0;
-        let rank = Rank::of(key, value_len, is_reserved, Segment::Probation);
+        let is_session = is_session(key, value_len, is_reserved);
+        let rank = Rank::of(key, value_len, is_session, Segment::Probation);
         self.removals.lock().note(self.hash, rank, self.removal(Cause::PastDeadline));
     }
 
     /// Forgets all removals so far.
     pub(crate) fn restart_history(&self, gap: Gap) {
         let horizon = Horizon { at: self.times.now, gap };
-        *self.removals.lock() =
-            Removals::new(horizon, self.times.watermark, self.settings.memory_limit);
+        let mut removals = self.removals.lock();
+        let new = Removals::new(horizon, self.times.watermark, self.settings.memory_limit);
+        let old = std::mem::replace(&mut *removals, new);
+        // New keys hide no end of a session in this cluster.
+        if gap == Gap::Moved {
+            removals.sessions = old.sessions;
+        }
     }
 
     /// A removal by the command that is being executed.
@@ -51,12 +57,15 @@ impl Cache {
         removal: impl FnOnce(&Removals) -> Option<Removal>,
     ) -> Option<Slot> {
         let mut removals = self.removals.lock();
-        let slot = self.store.remove(found)?;
-        let is_reserved =
-            self.store.queues.class_of(&slot, self.store.policy.reserves()).group != 0;
-        let rank = Rank::of(slot.data.key(), slot.data.value().len(), is_reserved, found.segment);
+        let (slot, is_session) = self.store.remove(found)?;
+        let rank = Rank::of(slot.data.key(), slot.data.value().len(), is_session, found.segment);
         match removal(&removals) {
-            Some(removal) => removals.note(found.hash, rank, removal),
+            Some(removal) => {
+                removals.note(found.hash, rank, removal);
+                if is_session {
+                    removals.sessions.note(removal, &mut self.store.sessions);
+                }
+            }
             None => removals.forget(found.hash),
         }
         Some(slot)

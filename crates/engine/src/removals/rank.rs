@@ -1,8 +1,9 @@
-//! Judges how likely an item was a session. The rank decides only how long its record is kept.
+//! Judges how likely an item is a session, for the counts and for the time that its record is kept.
 //!
 //! A wrong guess evicts nothing, so the guess is wider than the table of the session reserve.
 
 use crate::eviction::Segment;
+use crate::reserves::session_keys;
 
 /// The claim of a record to its place, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,17 +19,32 @@ pub(crate) enum Rank {
 
 impl Rank {
     #[inline(always)]
-    pub(crate) fn of(key: &[u8], value_len: usize, is_reserved: bool, segment: Segment) -> Self {
-        let is_session = is_reserved || mentions::<SESS>(key);
-        let rank = match (is_session, segment) {
-            (false, Segment::Probation | Segment::Used) => return Self::Other,
-            (false, Segment::Protected | Segment::Rewritten) => Self::Active,
-            (true, Segment::Probation | Segment::Used) => Self::NewSession,
-            (true, Segment::Protected | Segment::Rewritten) => Self::ActiveSession,
-        };
-        // PHP's locks have the prefix of their sessions.
-        if value_len <= TOKEN_LEN_MAX && mentions::<LOCK>(key) { Self::Other } else { rank }
+    pub(crate) fn of(key: &[u8], value_len: usize, is_session: bool, segment: Segment) -> Self {
+        match (is_session, matches!(segment, Segment::Protected | Segment::Rewritten)) {
+            (true, true) => Self::ActiveSession,
+            (true, false) => Self::NewSession,
+            (false, true) if !is_lock(key, value_len) => Self::Active,
+            (false, _) => Self::Other,
+        }
     }
+}
+
+/// Whether an item looks like a session, and not like a session's lock or companion.
+#[inline]
+pub fn is_session(key: &[u8], value_len: usize, is_reserved: bool) -> bool {
+    is_of_sessions(key, is_reserved) && !is_lock(key, value_len)
+}
+
+/// Whether a key looks like that of a session, or of a lock with the prefix of its session.
+#[inline]
+pub(crate) fn is_of_sessions(key: &[u8], is_reserved: bool) -> bool {
+    (is_reserved || mentions::<SESS>(key) || session_keys::is_session(key))
+        && !session_keys::is_companion(key)
+}
+
+#[inline]
+pub(crate) fn is_lock(key: &[u8], value_len: usize) -> bool {
+    value_len <= TOKEN_LEN_MAX && mentions::<LOCK>(key)
 }
 
 /// Whether `key` contains the four lower-case letters of `WORD`, in any case.

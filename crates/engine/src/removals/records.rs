@@ -4,6 +4,9 @@
 //! answer. Instead, the kinds have quotas within each set. Sets overflow one by one, some well
 //! before the table is full, so each has its own horizon.
 //!
+//! A user who returns after an eviction or a flush gets a new item under the same key. When that
+//! item goes, the record of the loss stays in the set under a second hash, [`earlier`].
+//!
 //! A hash collision misleads fewer than one in 10^12 answers.
 #![expect(clippy::indexing_slicing, reason = "ways and ranks have four bits, and arrays 16 places")]
 
@@ -23,7 +26,7 @@ struct Set {
     hashes: [[u32; WAYS]; 2],
     /// The time above the byte of the cause, and the origin.
     removals: [(u64, u64); WAYS],
-    /// The ways, oldest first, and their ranks in the same order.
+    /// The ways, oldest first, and their ranks in the same order, with [`EXPIRY`].
     queue: Nibbles,
     ranks: Nibbles,
     /// The number of ways of each rank.
@@ -56,8 +59,10 @@ impl Records {
             Some(None) | None => self.allocate(number),
         };
         set.counts[rank as usize] += 1;
-        let place = set.place_of(hash).unwrap_or_else(|| set.displace());
-        let way = set.requeue(place, rank as usize);
+        let place = set.place_of(hash).and_then(|place| set.reusable(hash, place));
+        let place = place.unwrap_or_else(|| set.displace());
+        let mark = if cause == Cause::Expired { EXPIRY } else { 0 };
+        let way = set.requeue(place, rank as usize | mark);
         [set.hashes[0][way], set.hashes[1][way]] = halves(hash);
         set.removals[way] = (at.0 << 8 | cause as u64, by);
     }
@@ -73,9 +78,14 @@ impl Records {
 
     pub(super) fn get(&self, hash: u64) -> Option<Removal> {
         let set = self.set_of(hash)?;
-        let (word, by) = set.removals[set.queue.at(set.place_of(hash)?)];
-        let cause = CAUSES.into_iter().find(|cause| *cause as u64 == word & 0xff)?;
-        Some(Removal { cause, at: UnixMillis(word >> 8), by })
+        set.removal_at(set.place_of(hash)?)
+    }
+
+    /// The last eviction or flush of a session before the key's item, or else before its record.
+    pub(super) fn earlier_loss(&self, hash: u64, has_item: bool) -> Option<Removal> {
+        let set = self.set_of(hash)?;
+        let loss = |hash| set.loss_at(set.place_of(hash)?);
+        loss(hash).filter(|_| has_item).or_else(|| loss(earlier(hash)))
     }
 
     /// The latest time of a lost record that may have been of `hash`.
@@ -108,6 +118,28 @@ impl Records {
 }
 
 impl Set {
+    fn removal_at(&self, place: u32) -> Option<Removal> {
+        let (word, by) = self.removals[self.queue.at(place)];
+        let cause = CAUSES.into_iter().find(|cause| *cause as u64 == word & 0xff)?;
+        Some(Removal { cause, at: UnixMillis(word >> 8), by })
+    }
+
+    /// The record at `place`, if it is of a session that was evicted or flushed.
+    fn loss_at(&self, place: u32) -> Option<Removal> {
+        (Rank::NewSession as usize <= self.ranks.at(place) & !EXPIRY).then_some(())?;
+        self.removal_at(place).filter(|it| matches!(it.cause, Cause::Evicted | Cause::Flushed))
+    }
+
+    /// The place that the next record of `hash` may overwrite, if its last one is at `place`.
+    fn reusable(&mut self, hash: u64, place: u32) -> Option<u32> {
+        if self.loss_at(place).is_none() {
+            return Some(place);
+        }
+        let outdated = self.place_of(earlier(hash));
+        self.hashes[0][self.queue.at(place)] = halves(earlier(hash))[0];
+        outdated
+    }
+
     /// The place in the queue of the record of `hash`.
     #[inline]
     fn place_of(&self, hash: u64) -> Option<u32> {
@@ -123,12 +155,16 @@ impl Set {
         (0..WAYS).find(|way| lows[*way] == low && highs[*way] == high).map(|it| self.queue.find(it))
     }
 
-    /// Gives up the oldest record of the lowest rank that exceeds its quota, and returns its place.
-    /// There is such a rank, because the counts include the new record.
+    /// Gives up a record of the lowest rank that exceeds its quota, and returns its place: the oldest
+    /// expiry, or else the oldest record. There is such a rank, because the counts include the new
+    /// record.
     #[inline]
     fn displace(&mut self) -> u32 {
         let rank = QUOTAS.iter().zip(&self.counts).position(|(quota, count)| quota < count);
-        let place = self.ranks.find(rank.unwrap_or(FREE));
+        let rank = rank.unwrap_or(FREE);
+        let expiry = self.ranks.find(rank | EXPIRY);
+        let has_expiry = self.ranks.at(expiry) == rank | EXPIRY;
+        let place = if has_expiry { expiry } else { self.ranks.find(rank) };
         self.displaced_until = self.displaced_until.max(self.removals[self.queue.at(place)].0 >> 8);
         place
     }
@@ -137,7 +173,7 @@ impl Set {
     #[inline]
     fn requeue(&mut self, place: u32, rank: usize) -> usize {
         let way = self.queue.at(place);
-        self.counts[self.ranks.at(place)] -= 1;
+        self.counts[self.ranks.at(place) & !EXPIRY] -= 1;
         self.queue.remove_and_push(place, way);
         self.ranks.remove_and_push(place, rank);
         way
@@ -150,7 +186,7 @@ impl Nibbles {
         (self.0 >> place & 15) as usize
     }
 
-    /// The first place of `number`, which must occur.
+    /// The first place of `number`, or 0 if it does not occur.
     #[inline]
     fn find(self, number: usize) -> u32 {
         const ONES: u64 = u64::MAX / 15;
@@ -171,6 +207,13 @@ fn halves(hash: u64) -> [u32; 2] {
     [(hash & 0xffff_ffff) as u32, (hash >> 32) as u32]
 }
 
+/// The hash for the earlier loss of a key. It has the same high half, and so the same set.
+fn earlier(hash: u64) -> u64 {
+    hash ^ 0xffff_ffff
+}
+
+/// Marks the rank of a record whose item has expired.
+const EXPIRY: usize = 8;
 const WAYS: usize = 16;
 /// The rank of a way without a record.
 const FREE: usize = 0;

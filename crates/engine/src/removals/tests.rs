@@ -1,5 +1,7 @@
 //! `model::history` compares the history of memcached's commands with the reference model.
 
+mod sessions;
+
 use super::*;
 use crate::testing::{Rng, body, holder};
 use crate::{
@@ -8,7 +10,7 @@ use crate::{
     Store, encode_step,
 };
 
-/// A cluster of one replica, whose time is its log index.
+/// A cluster of one replica, in which each batch takes a millisecond.
 struct Cluster(StateMachine);
 
 impl Cluster {
@@ -19,9 +21,13 @@ impl Cluster {
     }
 
     fn batch(&mut self, commands: &[Command<'_>]) -> Outcome {
+        self.batch_after(1, commands)
+    }
+
+    fn batch_after(&mut self, pause_ms: u64, commands: &[Command<'_>]) -> Outcome {
         let seq = self.0.applied().0 + 1;
         let body = body(Origin { node: SENDER, epoch: 1 }, seq, seq - 1, commands);
-        let applied = self.0.apply(LogIndex(seq), UnixMillis(seq), &body);
+        let applied = self.0.apply(LogIndex(seq), UnixMillis(self.0.now().0 + pause_ms), &body);
         let Ok(Applied::Outcomes(outcomes)) = applied else { panic!("{applied:?}") };
         outcomes.as_slice()[0].clone()
     }

@@ -30,7 +30,7 @@ const MARKERS: [(&[u8], usize); 3] =
 const COMPANIONS: [&[u8]; 3] = [b"bak:", b"validity:", b"lock:"];
 
 /// Whether a stored key is that of a session, or of a session's lock, copy or validity record.
-pub(super) fn is_session(stored: &[u8]) -> bool {
+pub(crate) fn is_session(stored: &[u8]) -> bool {
     let mut key = if stored.starts_with(b"~") { Database::split(stored).1 } else { stored };
     if key.first().is_some_and(|first| INITIALS.get(usize::from(*first)) == Some(&true)) {
         key = COMPANIONS.iter().fold(key, |key, it| key.strip_prefix(*it).unwrap_or(key));
@@ -42,6 +42,13 @@ pub(super) fn is_session(stored: &[u8]) -> bool {
         key.get(..key.len().saturating_sub(*id_len)).is_some_and(|it| it.ends_with(marker))
     };
     is_tomcat_id(key) || MARKERS.iter().any(has_marker)
+}
+
+/// Whether a stored key is that of a lock, a copy or a validity record beside a session.
+#[inline]
+pub(crate) fn is_companion(stored: &[u8]) -> bool {
+    let key = if stored.starts_with(b"~") { Database::split(stored).1 } else { stored };
+    COMPANIONS.iter().any(|it| key.starts_with(it))
 }
 
 /// Matches `<32 upper-case hex digits>[-<node id>][.<jvmRoute>]`. Hashed cache keys are usually in

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Items, Version, new_slot};
+use super::{HeldSessions, Items, Version, new_slot};
 use crate::accounting::Totals;
 use crate::eviction::Queues;
 use crate::shared::{STRIPE_COUNT, Stripe, stripe_of};
@@ -58,6 +58,7 @@ impl Items {
             }
         }
         (self.totals, self.queues) = (totals, Queues::of(&self.shared, self.policy.reserves()));
+        self.sessions = HeldSessions::of(&self.shared, self.policy.reserves());
         Some(())
     }
 }
