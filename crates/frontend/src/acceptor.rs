@@ -163,7 +163,7 @@ impl<B: Backend> ClientAcceptor<B> {
         }
         if self.shared.options.maxconns_fast && self.shared.is_full() {
             self.shared.admissions.lock().rejected += 1;
-            self.shared.refusals.log(&stream.endpoint().1, "too many open connections: raise -c");
+            self.shared.audit.refused(&stream.endpoint().1, "too many open connections: raise -c");
             refuse(stream, if self.listener.is_redis() { TOO_MANY_RESP } else { TOO_MANY });
             return;
         }

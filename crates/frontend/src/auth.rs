@@ -116,6 +116,21 @@ impl Credentials {
         users.logins.iter().any(|known| known.id == login).then_some(login)
     }
 
+    /// The name of a user who has logged in, unless the file has changed that user since.
+    pub(crate) fn name_of(&self, login: LoginId) -> Option<String> {
+        self.name_where(|known| known.id == login)
+    }
+
+    /// `name`, if the file has such a user.
+    pub(crate) fn known_name(&self, name: &[u8]) -> Option<String> {
+        self.name_where(|known| known.name == name)
+    }
+
+    fn name_where(&self, is_wanted: impl Fn(&&Login) -> bool) -> Option<String> {
+        let users = self.current.lock();
+        users.logins.iter().find(is_wanted).map(|it| String::from_utf8_lossy(&it.name).into())
+    }
+
     /// The login of `user`, if the password is right. The running time reveals neither how much of
     /// the name or password is right nor which user matched.
     pub(crate) fn find(&self, user: &[u8], password: &[u8]) -> Option<LoginId> {

@@ -62,7 +62,7 @@ pub(crate) async fn serve<B: Backend>(
     connection.wait(Need::Input).await?;
     if connection.input.filled().starts_with(TLS_HANDSHAKE) {
         // The client could not read a reply.
-        shared.refusals.log(connection.entry.address(), "TLS on a port without TLS: see -Z");
+        shared.audit.refused(connection.entry.address(), "TLS on a port without TLS: see -Z");
         connection.context.counters.refused_logins.add(1);
         return linger(connection.stream).await.map(|()| End::Closed);
     }
@@ -421,7 +421,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
 
     fn note_lack_of_memory(&self) {
         self.context.counters.read_buf_oom.add(1);
-        self.shared.refusals.log(self.entry.address(), "slow clients use up the buffer memory");
+        self.shared.audit.refused(self.entry.address(), "slow clients use up the buffer memory");
     }
 
     /// Sends the reason to the client, if its protocol has a reply for it, and closes the

@@ -23,8 +23,8 @@ use crate::connection::linger;
 use crate::state::IoThreadState;
 use crate::tls::ClientTls;
 
-/// Performs the handshake on `stream`. A failure is counted, and returns `None`. A refused
-/// certificate is logged with the address `client`.
+/// Performs the handshake on `stream`. A failure is counted, and returns `None`. A refusal is
+/// logged with the address `client`.
 ///
 /// The client has [`HANDSHAKE_TIMEOUT`], and rustls buffers at most 64 KiB of its input. A drain
 /// cancels the handshake.
@@ -53,8 +53,9 @@ pub(crate) async fn handshake(
                 // A health check only connects, and closes.
                 let is_refusal = error.kind() == io::ErrorKind::InvalidData;
                 context.counters.refused_logins.add(is_refusal.into());
-                if let Some(why) = certificate_refusal(&error) {
-                    context.shared.refusals.log(client, why);
+                let other = "it does not use TLS, or its TLS handshake has failed";
+                if let Some(why) = certificate_refusal(&error).or(is_refusal.then_some(other)) {
+                    context.shared.audit.refused(client, why);
                 }
                 // A client without TLS sees the end of the connection, not a reset.
                 let _ = linger(&mut stream).await;

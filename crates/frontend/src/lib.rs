@@ -50,6 +50,7 @@
 //! memcached's `doc/protocol.txt`; `memcached.c` for limits on connections.
 
 mod acceptor;
+mod audit;
 mod auth;
 mod budget;
 mod buffer;

@@ -51,9 +51,11 @@ fn is_operator(stream: &UnixStream, placer: &Placer) -> bool {
 }
 
 fn place(stream: UnixStream, listener: &Arc<SocketRecord>, placer: &Placer) {
+    let Ok(peer) = stream.peer_cred() else { return };
+    let caller = format!("operator:uid={},pid={}", peer.uid(), peer.pid().unwrap_or(0));
+    let (fd, address) = (stream.as_raw_fd(), Address::Unix(caller.into()));
     let (Ok(stream), Some(inbox)) = (stream.into_std(), placer.inboxes.first()) else { return };
     let stream = Accepted::Unix(stream);
-    let (fd, address) = stream.endpoint();
     let registered = placer.shared.registry.add(fd, address, Some(Arc::clone(listener)));
     let context = IoThreadState { is_operator: true, ..IoThreadState::new(&placer.shared, 0) };
     let permit = ConnectionPermit::take(context, registered, false);

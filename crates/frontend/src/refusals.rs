@@ -1,4 +1,4 @@
-//! Logs the requests and connections that a limit has refused, at a rate that no client can raise.
+//! Counts and logs the Redis commands that were refused, at a rate that no client can raise.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -7,30 +7,6 @@ use parking_lot::Mutex;
 use protocol::RespName;
 
 use crate::clock::coarse_ms;
-
-/// For each reason, when it may be logged again, and how often it was suppressed until then.
-#[derive(Debug, Default)]
-pub(crate) struct Refusals(Mutex<BTreeMap<&'static str, (u64, u64)>>);
-
-impl Refusals {
-    pub(crate) fn log(&self, client: &dyn Display, why: &'static str) {
-        if let Some(suppressed) = self.due(why, coarse_ms()) {
-            tracing::warn!(%client, suppressed, "client refused: {why}");
-        }
-    }
-
-    /// The number of suppressed lines, if a line is due.
-    fn due(&self, why: &'static str, now_ms: u64) -> Option<u64> {
-        let mut reasons = self.0.lock();
-        let (due_ms, suppressed) = reasons.entry(why).or_default();
-        if now_ms < *due_ms {
-            *suppressed += 1;
-            return None;
-        }
-        *due_ms = now_ms + LOG_EVERY_MS;
-        Some(std::mem::take(suppressed))
-    }
-}
 
 /// The Redis commands that were refused, by name.
 #[derive(Debug, Default)]
@@ -77,9 +53,13 @@ pub(crate) fn is_probe(name: RespName) -> bool {
     PROBES.split(' ').any(|probe| Some(probe) == command)
 }
 
+/// Whether current clients ask for this feature at each connect, and need nothing in its place.
+pub(crate) fn is_greeting(name: RespName) -> bool {
+    name == RespName::of(b"client|maint_notifications")
+}
+
 const PROBES: &str = "acl client cluster command config dbsize echo hello info latency memory \
                       module ping quit readonly role sentinel slowlog subscribe time unsubscribe";
-const LOG_EVERY_MS: u64 = 10_000;
 /// Some clients probe for a missing command at each connect.
 const LOG_NAME_EVERY_MS: u64 = 60_000;
 /// Further names count as `other`.
@@ -106,13 +86,5 @@ mod tests {
         let names = ["config|get", "sentinel", "subscribe", "evalsha", "script|load", "sadd"];
         let probes = names.map(|name| is_probe(RespName::of(name.as_bytes())));
         assert_eq!(probes, [true, true, true, false, false, false]);
-    }
-
-    #[test]
-    fn a_flood_hides_no_other_reason() {
-        let refusals = Refusals::default();
-        let lines = [("a", 0), ("a", 1), ("b", 2), ("a", 3), ("a", LOG_EVERY_MS)];
-        let due = lines.map(|(why, now_ms)| refusals.due(why, now_ms));
-        assert_eq!(due, [Some(0), None, Some(0), None, Some(2)]);
     }
 }

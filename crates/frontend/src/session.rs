@@ -28,6 +28,7 @@ use crate::waits::RequestKind;
 use crate::watch::Watcher;
 
 mod admin;
+mod audit;
 mod auth;
 mod dump;
 mod keys;
@@ -489,10 +490,10 @@ impl<B: Backend> Session<B> {
         } else if self.parser.awaits_authentication()
             && !["version", "stats", "quit"].iter().any(|it| input.starts_with(it.as_bytes()))
         {
-            self.context.counters.refused_logins.add(1);
+            self.note_missing_login();
         }
         if let Some(why) = logged_as(error, close) {
-            self.context.shared.refusals.log(self.socket.address(), why);
+            self.log_refusal(why);
         }
         self.parser.pass_refusal();
         Ok(())

@@ -9,13 +9,14 @@ use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
+use crate::audit::Audit;
 use crate::budget::{Account, Budget};
 use crate::client_state::{ClientState, OpenConnection};
 use crate::counters::{AllCounters, Counters, Totals};
 use crate::listener::OperatorSocket;
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
 use crate::prefixes::Prefixes;
-use crate::refusals::{Refusals, RefusedCommands};
+use crate::refusals::RefusedCommands;
 use crate::registry::Registry;
 use crate::standstill::Standstills;
 use crate::tls::TlsError;
@@ -80,7 +81,7 @@ pub(crate) struct ServerState {
     pub(crate) budget: Arc<Budget>,
     pub(crate) started: Instant,
     pub(crate) registry: Arc<Registry>,
-    pub(crate) refusals: Refusals,
+    pub(crate) audit: Audit,
     pub(crate) refused_commands: RefusedCommands,
     pub(crate) standstills: Standstills,
     /// Takes the connections at the drain, if another process goes on with them.
@@ -117,7 +118,7 @@ impl ServerState {
             acceptors_waiting: AtomicUsize::new(0),
             started: Instant::now(),
             registry: Arc::default(),
-            refusals: Refusals::default(),
+            audit: Audit::default(),
             refused_commands: RefusedCommands::default(),
             successor: OnceLock::new(),
             operator_socket: OnceLock::new(),

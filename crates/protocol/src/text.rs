@@ -103,6 +103,7 @@ impl<'a> CommandLine<'a, '_> {
         match (name, arguments.count()) {
             (b"set", 4 | 5) => self.store(StoreMode::Set, false, &arguments),
             (b"add", 4 | 5) => self.store(StoreMode::Add, false, &arguments),
+            (b"announce", 1) => self.answer(admin::announce(&arguments), REPLY),
             (b"append", 4 | 5) => self.store(StoreMode::Append, false, &arguments),
             (b"backup_done", 0) => self.done(Request::Admin(Admin::BackupDone), REPLY),
             (b"cache_memlimit", 1 | 2) => self.answer(admin::cache_memlimit(&arguments), reply),

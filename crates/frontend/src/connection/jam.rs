@@ -62,7 +62,7 @@ impl<B: Backend> Connection<'_, '_, B> {
 
     fn refuse_pipeline(&mut self) {
         let why = "pipeline too long: read replies before sending more";
-        self.shared.refusals.log(self.entry.address(), why);
+        self.shared.audit.refused(self.entry.address(), why);
         let (reply_to, out) = (self.reply_to_front(), self.session.output.bytes());
         match reply_to {
             Some(ReplyTo::Resp(reply)) => reply.refuse(RespError::PipelineTooLong, out),

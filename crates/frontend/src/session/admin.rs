@@ -1,10 +1,9 @@
 //! Requests about this node and not about items.
 
-use engine::{Backend, Flush};
+use engine::Backend;
 use protocol::{Admin, Compat, ProtocolError, ReplyTo, StatsTopic};
 
 use super::{Need, Session, WaitResult};
-use crate::listener::Address;
 use crate::options::Shutdown;
 use crate::pending::{Kind, PendingReply};
 use crate::stats::{self, DUMP_ROOM_LEN};
@@ -16,6 +15,10 @@ impl<B: Backend> Session<B> {
         match request {
             Admin::NoEffect | Admin::MetaNoop | Admin::Noop | Admin::Verbosity { .. } => {
                 reply_to.done(self.output.bytes())
+            }
+            Admin::Announce(tool) => {
+                self.log_tool(tool);
+                reply_to.done(self.output.bytes());
             }
             Admin::BackupDone => {
                 let now_s = crate::clock::wall_clock().0 / 1000;
@@ -81,22 +84,9 @@ impl<B: Backend> Session<B> {
             return Ok(());
         }
         let command = engine::Command::LimitMemory { memory_limit };
-        self.propose(&command, reply_to, || PendingReply::Tell { reply_to, kind: Kind::Other })
-    }
-
-    /// Logs a flush when it is proposed, because it may take effect without any reply.
-    #[cold]
-    pub(super) fn log_flush(&self, flush: Flush) {
-        let udp_client = self.context.udp_client.map(Address::Udp);
-        let client = udp_client.as_ref().unwrap_or(self.socket.address());
-        match flush {
-            Flush::All { after_ms } => {
-                tracing::info!(%client, delay_ms = after_ms, "flush requested for all items");
-            }
-            Flush::Database(it) => {
-                tracing::info!(%client, database = it.number(), "flush requested for a database");
-            }
-        }
+        self.propose(&command, reply_to, || PendingReply::Tell { reply_to, kind: Kind::Other })?;
+        self.log_memory_limit(megabytes);
+        Ok(())
     }
 
     /// Executes `refresh_certs`. Another thread reads the files, because the disk may block.

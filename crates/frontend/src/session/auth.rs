@@ -59,10 +59,7 @@ impl<B: Backend> Session<B> {
     /// Checks the credentials, and marks the connection as authenticated if they are right. A
     /// failure does not undo an earlier login.
     pub(super) fn check_password(&mut self, user: &[u8], password: &[u8]) -> bool {
-        let login = match &self.context.shared.options.auth {
-            Auth::Ascii(credentials) | Auth::Sasl(credentials) => credentials.find(user, password),
-            Auth::None => None,
-        };
+        let login = self.credentials().and_then(|it| it.find(user, password));
         let counters = &self.context.counters;
         counters.auth_cmds.add(1);
         if login.is_some() {
@@ -71,6 +68,7 @@ impl<B: Backend> Session<B> {
         } else {
             counters.auth_errors.add(1);
             counters.refused_logins.add(1);
+            self.log_failed_login(user);
             self.logins_failed += 1;
             // Close after many failures, so that guessing passwords costs new connections.
             self.closing |= LOGINS_FAILED_MAX <= self.logins_failed;

@@ -81,6 +81,9 @@ impl<B: Backend> Session<B> {
         reply_to: ReplyTo,
         line_len: usize,
     ) -> Result<(), Need> {
+        if has_items && !matches!(form, Form::Sizes(_)) {
+            self.log_listing();
+        }
         let listing = has_items.then(|| self.backend.list(Scope::Items(Lanes::ALL)));
         self.dump = Some(Box::new(Dump { listing, form, reply_to, line_len }));
         self.passed = None;

@@ -20,7 +20,7 @@ pub(super) use self::many_keys::ManyKeys;
 use self::many_keys::Verb;
 use super::{Halt, Need, Session};
 use crate::pending::{Kind, PendingReply};
-use crate::refusals::is_probe;
+use crate::refusals::{is_greeting, is_probe};
 
 /// The steps that the command at the front of the input has taken.
 #[derive(Default)]
@@ -119,11 +119,14 @@ impl<B: Backend> Session<B> {
             Some(transaction) => transaction.abort(),
             None => self.is_watch_refused |= name.as_str() == "watch",
         }
-        let (counters, harms) = (&self.context.counters, u64::from(!is_probe(name)));
-        if self.parser.awaits_authentication() {
-            return counters.refused_logins.add(harms);
+        let harms = !is_probe(name);
+        if self.parser.awaits_authentication() || is_greeting(name) {
+            if harms {
+                self.note_missing_login();
+            }
+            return;
         }
-        counters.refused_requests.add(harms);
+        self.context.counters.refused_requests.add(harms.into());
         if self.is_misled_without(name) {
             self.closing = true;
             self.refused = Some(ProtocolError::Resp(error));

@@ -109,6 +109,9 @@ impl RespError {
                 "EXECABORT nothing was executed, because a command was refused"
             }
             Self::UnknownVersion => "NOPROTO unsupported protocol version",
+            Self::UnsupportedCommand(name) if matches!(name.as_str(), "cluster" | "sentinel") => {
+                "UNSUPPORTED raftcached does not have the command '{}': configure a standalone server"
+            }
             Self::UnsupportedCommand(_) => "UNSUPPORTED raftcached does not have the command '{}'",
             Self::UnsupportedOption(_) => "UNSUPPORTED raftcached does not have the option '{}'",
             Self::UnsupportedScript(_) => {

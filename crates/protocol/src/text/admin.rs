@@ -36,6 +36,13 @@ fn no_effect<'a>(understood: bool) -> RequestResult<'a> {
     }
 }
 
+/// Takes only known names, because the name is logged.
+pub(super) fn announce<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
+    let mut tools = ["backup", "delete", "import", "restore"].into_iter();
+    let tool = tools.find(|tool| tool.as_bytes() == arguments.get(0));
+    Ok(Request::Admin(Admin::Announce(tool.ok_or(ProtocolError::UnknownCommand)?)))
+}
+
 pub(super) fn verbosity<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     Ok(Request::Admin(Admin::Verbosity { level: number(arguments.get(0))? }))
 }

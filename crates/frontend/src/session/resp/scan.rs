@@ -100,6 +100,9 @@ impl<B: Backend> Session<B> {
         let (passed, backend) = (self.passed.take(), &self.backend);
         let Progress::Scanning(scanning) = &mut self.progress else {
             let cursor = if let ScanForm::Part { cursor, .. } = scan.form { cursor } else { 0 };
+            if cursor == 0 && scan.form != ScanForm::Count {
+                self.log_listing();
+            }
             let start = u32::try_from(cursor).unwrap_or(LANES).min(LANES);
             let lanes = Lanes { start, end: LANES.min(start + Lanes::STEP) };
             self.progress = Progress::Scanning(Box::new(Scanning {
