@@ -58,6 +58,12 @@ fn now() -> u64 {
     STARTED.1 + STARTED.0.elapsed().as_secs()
 }
 
+/// Whether a stored key is one by which a running import notices flushes. No command copies it.
+fn is_marker(key: &[u8]) -> bool {
+    engine::Database::split(key).1.starts_with(MARKER_PREFIX.as_bytes())
+}
+
+const MARKER_PREFIX: &str = "raftcached:import:";
 /// Requests that are sent before their replies are read, and the bytes of their values.
 const BATCH_COUNT: usize = 500;
 const BATCH_LEN: usize = 1024 * 1024;

@@ -136,6 +136,11 @@ impl Access {
         Ok((address.clone(), Route::Client { address: address.to_string(), login, tls }))
     }
 
+    /// Whether no option names the client address.
+    pub(super) fn is_default(&self) -> bool {
+        self.address.is_none()
+    }
+
     /// The remedies for a server that does not let this client in.
     pub(super) fn advice(&self) -> String {
         let option = self.option;

@@ -16,7 +16,7 @@ use super::pace::Pace;
 use super::reader::{EMPTIED, Kind, Reader};
 use super::retention;
 use super::spool::Spool;
-use crate::commands::progress::{catch_interrupt, is_interrupted};
+use crate::commands::progress::{catch_termination, is_interrupted};
 use crate::config::values::HostPort;
 use crate::streams::{print_error, print_line};
 
@@ -84,13 +84,17 @@ pub(crate) fn run(options: &BackupOptions) -> anyhow::Result<u8> {
     let access = options.source.at(options.from.clone(), options.admin.clone());
     let mut reader = Reader::open(&access, Filter::default(), Pace::default())?;
     let before = reader.introduce()?;
-    let admins = match &reader.source {
-        Kind::Memcached(server) => server.local_admins(),
+    let admins = match &mut reader.source {
+        Kind::Memcached(server) => {
+            server.announce("backup")?;
+            server.warn_of_unmoved("saved");
+            server.local_admins()
+        }
         Kind::Redis(_) => super::access::admin_of_environment()?.into_iter().collect(),
     };
     let path = options.prepare_path()?;
     let (output, file) = Output::open(&path, options.replace)?;
-    catch_interrupt()?;
+    catch_termination()?;
     let is_standard = matches!(output, Output::Standard);
     let name = if is_standard { "standard output".to_owned() } else { path.display().to_string() };
     let mut file = GuardedFile::new(file, &admins)?;

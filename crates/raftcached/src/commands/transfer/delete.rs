@@ -11,7 +11,7 @@ use super::disk::GuardedFile;
 use super::listing::{Filter, Gaps};
 use super::server::Server;
 use super::spool::Spool;
-use crate::commands::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
+use crate::commands::progress::{Progress, catch_termination, is_interrupted, signal_status};
 use crate::streams::{print_error, print_line};
 
 /// Options of `delete`.
@@ -56,7 +56,16 @@ pub(crate) fn run(options: &DeleteOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
     let mut cluster = Cluster::open(options.target.access())?;
     print_error(format_args!("listing database {} of {}", options.database, cluster.server.name));
-    let (mut keys, gaps) = list(&mut cluster.server, options).context("nothing was deleted")?;
+    cluster.server.warn_of_unmoved("deleted");
+    if !options.dry_run {
+        catch_termination()?;
+    }
+    let listed = list(&mut cluster.server, options);
+    if let Some(status) = signal_status() {
+        print_error(format_args!("interrupted: nothing was deleted"));
+        return Ok(status);
+    }
+    let (mut keys, gaps) = listed.context("nothing was deleted")?;
     let mut count = 0;
     if options.dry_run {
         keys.for_each(|item| {
@@ -66,12 +75,12 @@ pub(crate) fn run(options: &DeleteOptions) -> anyhow::Result<u8> {
         })?;
         print_line(format_args!("{count} items would be deleted"));
     } else {
-        catch_interrupt()?;
+        cluster.retry(|server| server.announce("delete"))?;
         let outcome = delete(&mut cluster, &mut keys, &mut count);
         print_line(format_args!("{count} items deleted in {:.1} s", began.elapsed().as_secs_f64()));
         if let Err(error) = outcome {
             print_error(format_args!("{error:#}; to delete the others, run the command again"));
-            return Ok(if is_interrupted() { EXIT_INTERRUPTED } else { 1 });
+            return Ok(signal_status().unwrap_or(1));
         }
     }
     if count == 0 && options.prefix.iter().any(|prefix| prefix.contains('*')) {
@@ -89,15 +98,29 @@ fn list(server: &mut Server, options: &DeleteOptions) -> anyhow::Result<(Spool, 
     let mut keys = Spool::new(file, server.stats()?.item_count);
     let mut unused: Vec<_> = options.except.iter().collect();
     let filter = Filter { database: vec![options.database], prefix: options.prefix.clone() };
+    let mut sessions = 0;
     let gaps = server.list(&filter, |item| {
+        ensure!(!is_interrupted(), "interrupted");
         let keeps = |except: &String| name_of(&item.key).starts_with(except.as_bytes());
         unused.retain(|except| !keeps(except));
         let has_suffix = options.suffix.iter().all(|it| item.key.ends_with(it.as_bytes()));
-        if !has_suffix || options.except.iter().any(keeps) { Ok(()) } else { keys.push(&item) }
+        if !has_suffix || options.except.iter().any(keeps) {
+            return Ok(());
+        }
+        let head_len = usize::try_from(engine::item_len(item.key.len(), 0, 0))?;
+        let value_len = item.len.saturating_sub(head_len);
+        sessions += u64::from(engine::is_session(&item.key, value_len, false));
+        keys.push(&item)
     })?;
     // A typo would delete the sessions that the option is meant to keep.
     if let Some(except) = unused.first().filter(|_| keys.count != 0) {
         bail!("--except {except:?} keeps no key: give the keys' whole beginning, or leave it out");
+    }
+    if sessions != 0 {
+        print_error(format_args!(
+            "warning: {sessions} of the selected items look like sessions: deleting them logs \
+             their users out; --except keeps them"
+        ));
     }
     Ok((keys, gaps))
 }

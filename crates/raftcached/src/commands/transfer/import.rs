@@ -5,6 +5,7 @@
 
 mod copies;
 mod deletes;
+mod markers;
 mod round;
 
 use std::num::NonZeroU32;
@@ -15,7 +16,7 @@ use super::access::{Source, Target};
 use super::cluster::ClusterFailure;
 use super::listing::Filter;
 use crate::commands::progress::{
-    EXIT_INTERRUPTED, catch_interrupt, is_interrupted, sleep_unless_interrupted,
+    EXIT_INTERRUPTED, catch_termination, is_interrupted, signal_status, sleep_unless_interrupted,
 };
 use crate::config::values::HostPort;
 use crate::streams::{print_error, print_line};
@@ -56,7 +57,7 @@ pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
     if options.check {
         return import.check();
     }
-    catch_interrupt()?;
+    catch_termination()?;
     let first = complete_round(&mut import, options.follow);
     let is_cut_short = first.as_ref().is_err_and(|error| error.is::<Interrupted>());
     first.or_else(|error| if is_cut_short { Ok(()) } else { Err(error) })?;
@@ -64,7 +65,7 @@ pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
     print_line(format_args!("{first_report}"));
     if is_cut_short {
         print_error(format_args!("interrupted: to copy the other items, run the command again"));
-        return Ok(EXIT_INTERRUPTED);
+        return Ok(signal_status().filter(|_| !import.has_lost_copies()).unwrap_or(1));
     }
     import.warn_of_earlier_import();
     let outcome = follow(&mut import, options.follow);
@@ -77,7 +78,8 @@ pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
         print_line(format_args!("in total: {report}"));
     }
     outcome.map_err(|error| error.context("the last changes of the source may be missing"))?;
-    Ok(status)
+    // Only Ctrl-C is the planned end. After a hangup, no script may go on to stop the source.
+    Ok(signal_status().filter(|it| status == 0 && *it != EXIT_INTERRUPTED).unwrap_or(status))
 }
 
 /// Runs rounds until one has begun after Ctrl-C, or only one without `--follow`.

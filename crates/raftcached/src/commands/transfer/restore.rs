@@ -12,10 +12,10 @@ use super::access::Target;
 use super::disk::GuardedFile;
 use super::file::{self, Contents, Reader};
 use super::pace::Pace;
-use super::server::Server;
+use super::server::{Server, Stored};
 use super::tally::Tally;
 use super::{BATCH_COUNT, Item, now};
-use crate::commands::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
+use crate::commands::progress::{Progress, catch_termination, is_interrupted, signal_status};
 use crate::streams::{print_error, print_line};
 
 /// Options of `restore`.
@@ -58,9 +58,10 @@ pub(crate) fn run(options: &RestoreOptions) -> anyhow::Result<u8> {
     let contents = Reader::new(&mut input, &name)?.check(Pace::default())?;
     input.seek(SeekFrom::Start(start))?;
     let mut progress = Progress::new(contents.count, "restored");
-    catch_interrupt()?;
+    catch_termination()?;
     let mut server = Server::open_target(&options.target.access())?;
     print_error(format_args!("writing to {}", server.name));
+    server.announce("restore")?;
     let before = server.stats()?;
     let mut tally = Tally::default();
     let (mut batch, mut len) = (Vec::new(), 0);
@@ -80,9 +81,16 @@ pub(crate) fn run(options: &RestoreOptions) -> anyhow::Result<u8> {
     tally.evicted = server.stats()?.evictions_since(&before);
     tally.shortened = server.shortened;
     print_line(format_args!("{}", tally.text("restored", began.elapsed())));
-    if is_interrupted() {
+    if tally.stored != 0 {
+        print_error(format_args!(
+            "warning: logouts and deletes since the backup are undone; {} of the restored items \
+             look like sessions",
+            tally.sessions
+        ));
+    }
+    if let Some(status) = signal_status() {
         print_error(format_args!("interrupted: to restore the other items, run the command again"));
-        return Ok(EXIT_INTERRUPTED);
+        return Ok(status);
     }
     Ok(tally.status())
 }
@@ -119,7 +127,11 @@ fn restore_batch(
             tally.stored
         )
     })?;
-    batch.iter().zip(&stored).for_each(|(item, stored)| tally.count(&item.key, stored));
+    for (Item { key, value, .. }, stored) in batch.iter().zip(&stored) {
+        tally.count(key, stored);
+        let is_stored = matches!(stored, Stored::Done(_));
+        tally.sessions += u64::from(is_stored && engine::is_session(key, value.len(), false));
+    }
     batch.clear();
     Ok(())
 }

@@ -12,8 +12,9 @@ use protocol::client::{Dialect, Found, Ttl, number};
 
 use super::access::{Access, Link};
 use super::listing::{Filter, Gaps, ListedItem};
-use super::{Item, now};
+use super::{Item, is_marker, now};
 use crate::config::values::HostPort;
+use crate::streams::print_error;
 
 /// A server, to which requests are pipelined.
 pub(super) struct Server {
@@ -22,6 +23,9 @@ pub(super) struct Server {
     pub(super) name: String,
     /// The admin address that a node advertises.
     admin: Option<HostPort>,
+    is_raftcached: bool,
+    /// Whether the server is an agent with `--move-from`, or a node that such an agent calls.
+    is_moving_in: bool,
     /// Writing items requires meta commands.
     dialect: Dialect,
     /// The written items whose deadline was moved to January 2038, the server's last date.
@@ -63,6 +67,12 @@ impl Server {
         ensure!(!is_redis, "{address} is a Redis port: name the memcached port instead");
         let server = Self::new(link, access)?;
         ensure!(
+            server.is_raftcached || !access.is_default(),
+            "the default target is {}, and no raftcached: name a node or an agent with --to or \
+             --admin, or this server with --to {address}",
+            server.name
+        );
+        ensure!(
             server.dialect != Dialect::Classic,
             "{address} must be a node, an agent, or a memcached of version 1.6 or later"
         );
@@ -71,8 +81,17 @@ impl Server {
 
     pub(super) fn new(link: Link, access: &Access) -> anyhow::Result<Self> {
         let (dialect, name) = (link.connection.dialect(), String::new());
-        let mut server =
-            Self { link, name, admin: None, dialect, shortened: 0, ahead_s: 0, item_len_max: None };
+        let mut server = Self {
+            link,
+            name,
+            admin: None,
+            is_raftcached: false,
+            is_moving_in: false,
+            dialect,
+            shortened: 0,
+            ahead_s: 0,
+            item_len_max: None,
+        };
         match server.identify() {
             // A server that wants a password has refused the probe, too.
             Err(error) if dialect == Dialect::Classic => bail!("{error:#}; {}", access.advice()),
@@ -118,7 +137,7 @@ impl Server {
                     bail!("{address} has failed to list all items: {shown}")
                 }
                 line => match listed_from(line) {
-                    Some(item) if !filter.has_key(&item.key) => {}
+                    Some(item) if !filter.has_key(&item.key) || is_marker(&item.key) => {}
                     Some(item) if self.dialect.can_name(&item.key) => take(item)?,
                     Some(_) => gaps.add(UNNAMED, 1),
                     None => bail!(
@@ -269,6 +288,35 @@ impl Server {
             Some(why) => Ok(Stored::Refused(why.to_owned())),
         });
         replies.collect()
+    }
+
+    /// Gives an item a new TTL, and returns whether it exists.
+    pub(super) fn touch(&mut self, key: &[u8], ttl_s: u64) -> anyhow::Result<bool> {
+        self.send(&[b"touch ", key, format!(" {ttl_s}\r\n").as_bytes()].concat())?;
+        match self.line()?.as_slice() {
+            b"TOUCHED" => Ok(true),
+            b"NOT_FOUND" => Ok(false),
+            other => bail!("{} replies to touch: {}", self.link.address, other.escape_ascii()),
+        }
+    }
+
+    /// Names this command for the server's audit log. Versions before 0.5 reply with an error.
+    pub(super) fn announce(&mut self, tool: &str) -> anyhow::Result<()> {
+        if self.is_raftcached {
+            self.send(format!("announce {tool}\r\n").as_bytes())?;
+            self.line()?;
+        }
+        Ok(())
+    }
+
+    /// Warns that a listing lacks the items of `--move-from`. `done` is a word such as "saved".
+    pub(super) fn warn_of_unmoved(&self, done: &str) {
+        if self.is_moving_in {
+            print_error(format_args!(
+                "warning: an agent has --move-from: items that are still on the old servers are \
+                 not {done}"
+            ));
+        }
     }
 
     /// Reports a scheduled backup for the server's metrics. Returns whether it knows the command.

@@ -8,6 +8,7 @@ use anyhow::{Context as _, ensure};
 use super::ImportOptions;
 use super::copies::Copies;
 use super::deletes::Evidence;
+use super::markers::Markers;
 use crate::commands::layout::bytes;
 use crate::commands::progress::is_interrupted;
 use crate::commands::transfer::access::Access;
@@ -39,6 +40,7 @@ pub(super) struct Import<'a> {
     /// The items that were written right after a change of the source's instance.
     maybe_older: u64,
     copies: Copies,
+    markers: Markers,
     is_first_round: bool,
     /// The time of the last listing; zero before the first.
     pub(super) listing_time: Duration,
@@ -57,6 +59,9 @@ impl<'a> Import<'a> {
         let mut cluster = Cluster::open(options.target.access())?;
         let stats = reader.introduce()?;
         print_error(format_args!("writing to {}", cluster.server.name));
+        if !options.check {
+            cluster.server.announce("import")?;
+        }
         if options.follow || options.check {
             let is_redis = matches!(reader.source, Kind::Redis(_));
             warn_of_limits(&stats, is_redis, subscription.as_ref());
@@ -74,12 +79,14 @@ impl<'a> Import<'a> {
             maybe_older: 0,
             cluster,
             copies: Copies::default(),
+            markers: Markers::default(),
             is_first_round: true,
             listing_time: Duration::ZERO,
         })
     }
 
     pub(super) fn reconnect(&mut self) -> anyhow::Result<()> {
+        self.markers.check(&mut self.cluster)?;
         // Only an open connection proves the identity of a server that does not tell it.
         self.baseline.take_if(|stats| stats.instance.is_none());
         (self.reader, self.subscription) = connect(&self.access, self.options)?;
@@ -141,6 +148,7 @@ impl<'a> Import<'a> {
             ensure!(!(is_first && is_interrupted()), Interrupted);
             Ok(())
         };
+        self.markers.check(&mut self.cluster)?;
         let stats = self.reader.stats()?;
         self.baseline.take_if(|before| before.instance != stats.instance);
         let mut events = self.take_events()?;
@@ -170,6 +178,7 @@ impl<'a> Import<'a> {
         ensure!(is_same, "the source has changed its role or its data set");
         self.reader.read_all(&mut spool, "copied", |batch| {
             check_interrupt()?;
+            self.markers.cover(&batch, &mut self.cluster)?;
             self.copies.store(batch, &mut self.cluster)
         })?;
         let deleted = self.pass_deletes(events)?;
@@ -248,6 +257,8 @@ impl<'a> Import<'a> {
         tally.evicted = self.cluster.retry(Server::stats)?.evictions_since(&self.cluster_at_start);
         tally.shortened = self.cluster.server.shortened;
         let mut lines = vec![tally.text("copied", took)];
+        self.markers.check(&mut self.cluster)?;
+        lines.extend(self.markers.losses.values().cloned());
         if self.was_emptied {
             self.reader.gaps.add_unknown(EMPTIED);
         }
@@ -266,7 +277,19 @@ impl<'a> Import<'a> {
                  logout, and they stay until they expire"
             ));
         }
-        Ok((lines.join("\n"), tally.status().max((!self.reader.gaps.is_empty()).into())))
+        let lacks_items = self.has_lost_copies() || !self.reader.gaps.is_empty();
+        Ok((lines.join("\n"), tally.status().max(lacks_items.into())))
+    }
+
+    /// Whether the cluster was flushed or has formed anew, as of the last report.
+    pub(super) fn has_lost_copies(&self) -> bool {
+        !self.markers.losses.is_empty()
+    }
+}
+
+impl Drop for Import<'_> {
+    fn drop(&mut self) {
+        self.markers.remove(&mut self.cluster.server);
     }
 }
 

@@ -13,9 +13,12 @@ impl Server {
     /// Finds out the server's name and admin address.
     pub(super) fn identify(&mut self) -> anyhow::Result<()> {
         let (general, (cluster, _)) = (self.general()?, self.figures("stats cluster")?);
+        self.is_raftcached = !cluster.0.is_empty();
+        self.is_moving_in =
+            cluster.text("moved_items").is_some() || Some(0) < cluster.number("moving_agents");
         let kind = match cluster.text("node_name") {
             Some(name) => format!("raftcached node {name}"),
-            None if !cluster.0.is_empty() => "a raftcached agent".to_owned(),
+            None if self.is_raftcached => "a raftcached agent".to_owned(),
             None => {
                 format!("memcached {}", general.text("version").unwrap_or("of unknown version"))
             }
