@@ -14,6 +14,7 @@ mod readiness;
 mod reserves;
 pub(crate) mod risks;
 mod roll;
+mod sessions;
 pub(crate) mod upgrade;
 mod verdict;
 pub(crate) mod view;
@@ -22,12 +23,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use agents::{AgentTrouble, SilentAgent};
+pub use agents::{AgentTrouble, MOVES_ITEMS, SilentAgent};
 pub use client::agent::report::{AgentStatus, Rates, RefusedCommands, TlsStatus};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::{Clients, Reporter};
 pub(crate) use reserves::SESSION_KEYS;
 pub use reserves::{ReserveStatus, prefix_text};
+pub(crate) use sessions::gap_text;
+pub use sessions::{SessionLoss, SessionStatus};
 pub use verdict::Severity;
 
 /// The cluster as one node sees it, gathered from every member that answered in time.
@@ -55,6 +58,9 @@ pub struct ClusterStatus {
     /// The shares of `--reserve` in this cluster, ordered by prefix, then the session reserve.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reserves: Vec<ReserveStatus>,
+    /// The sessions in this cluster; `None` if the node is joining, or older than 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sessions: Option<SessionStatus>,
     /// The agents that have called the cluster lately, ordered by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<AgentStatus>,

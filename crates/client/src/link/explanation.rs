@@ -28,6 +28,12 @@ pub struct Explanation {
     pub removal: Option<KeyEvent>,
     /// The last known flush of the key's database, whether the key had an item then or not.
     pub last_flush: Option<KeyEvent>,
+    /// The last known eviction of any session in the key's shard.
+    pub last_eviction: Option<KeyEvent>,
+    /// The eviction of an earlier session under this key, unless a flush has ended one since.
+    pub earlier_eviction: Option<KeyEvent>,
+    /// The flush of an earlier session under this key, unless one was evicted since.
+    pub earlier_flush: Option<KeyEvent>,
     /// The prefix of the key's reserve, or `session keys`.
     pub reserve: Option<String>,
     /// The peer addresses of the key's shard; empty without sharding.

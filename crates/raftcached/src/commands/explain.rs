@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use replication::{Explanation, KeyEvent, KeyState};
-use time::OffsetDateTime;
 
+use crate::commands::layout::moment;
 use crate::commands::member::Exit;
 use crate::commands::output::Output;
 use crate::commands::{http, layout};
@@ -81,16 +81,22 @@ fn text(it: &Explanation) -> String {
             add("Through", &endpoint(removal));
         }
     }
-    if let Some(flush) = it.last_flush.as_ref().filter(|_| it.state == KeyState::Unknown) {
-        add(
-            "Last flush",
-            &format!("{}, through {}", moment(flush.at_ms, it.now_ms), endpoint(flush)),
-        );
+    let when = |event: &KeyEvent| moment(event.at_ms, it.now_ms);
+    let flush = |event: &KeyEvent| format!("{}, through {}", when(event), endpoint(event));
+    if let Some(event) = &it.earlier_eviction {
+        add("Earlier", &format!("EVICTED {}", when(event)));
+    }
+    if let Some(event) = &it.earlier_flush {
+        add("Earlier", &format!("FLUSHED {}", flush(event)));
     }
     if !it.shard.is_empty() {
         add("Shard", &it.shard.join(","));
     }
     if let (Some(since), Some(limit)) = (it.history_since_ms, &it.history_limit) {
+        let unknown = || "none known".to_owned();
+        add("Last flush", &it.last_flush.as_ref().map_or_else(unknown, flush));
+        let last = |event| format!("last of any session {}", when(event));
+        add("Evictions", &it.last_eviction.as_ref().map_or_else(unknown, last));
         add("Reserve", it.reserve.as_deref().unwrap_or("none"));
         add("History", &format!("complete since {}", moment(since, it.now_ms)));
         add("", &format!("({limit})"));
@@ -128,15 +134,6 @@ fn endpoint(event: &KeyEvent) -> String {
     }
 }
 
-fn moment(at_ms: u64, now_ms: u64) -> String {
-    let ago = layout::duration(now_ms.saturating_sub(at_ms) / 1000);
-    let Ok(time) = OffsetDateTime::from_unix_timestamp((at_ms / 1000).cast_signed()) else {
-        return format!("{ago} ago");
-    };
-    let (hour, minute, second) = time.to_hms();
-    format!("{} {hour:02}:{minute:02}:{second:02} UTC, {ago} ago", time.date())
-}
-
 /// The endpoint needs little more than two operation budgets, which grow with its timeouts.
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -149,6 +146,7 @@ mod tests {
         let explanation = serde_json::json!({
             "state": "flushed", "now_ms": 1_790_000_252_000_u64, "reserve": "memc.sess.key.",
             "removal": {"at_ms": 1_790_000_000_000_u64, "endpoint": "shop1", "address": "10.0.0.7"},
+            "last_flush": {"at_ms": 1_790_000_000_000_u64, "endpoint": "shop1", "address": "10.0.0.7"},
             "history_since_ms": 1_789_900_000_000_u64, "history_limit": "the cluster was formed",
             "nodes": [{"name": "n1"}, {"name": "n2"}, {"name": "n3"}],
         });

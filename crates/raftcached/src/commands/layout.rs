@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use time::OffsetDateTime;
+
 /// The size of a terminal, in characters.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Screen {
@@ -102,6 +104,16 @@ fn words(sentence: &str) -> Vec<&str> {
         words.extend(prose.split_inclusive(' ').chain((!command.is_empty()).then_some(command)));
     }
     words
+}
+
+/// A cluster time, as a date and as an age.
+pub(crate) fn moment(at_ms: u64, now_ms: u64) -> String {
+    let ago = duration(now_ms.saturating_sub(at_ms) / 1000);
+    let Ok(time) = OffsetDateTime::from_unix_timestamp((at_ms / 1000).cast_signed()) else {
+        return format!("{ago} ago");
+    };
+    let (hour, minute, second) = time.to_hms();
+    format!("{} {hour:02}:{minute:02}:{second:02} UTC, {ago} ago", time.date())
 }
 
 /// A number of bytes, with at most four digits.

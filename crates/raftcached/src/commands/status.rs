@@ -150,6 +150,7 @@ mod tests {
             silent_agents: Vec::new(),
             agent_trouble: None,
             reserves: Vec::new(),
+            sessions: None,
             verdict: "OK: 2 voters, tolerates 1 failure".to_owned(),
             notes: vec!["There is something to do.".to_owned()],
             quorum: true,

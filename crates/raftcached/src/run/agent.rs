@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use endpoint::OldServers;
-use replication::status::AgentStatus;
+use replication::status::{AgentStatus, MOVES_ITEMS};
 use replication::tls::PeerTls;
 use replication::world::World;
 use replication::{Agent, AgentConfig};
@@ -95,7 +95,7 @@ async fn serve(
     admin: AdminPort,
     (inherited, sockets): (Inherited, Vec<std::os::fd::OwnedFd>),
 ) -> anyhow::Result<u8> {
-    let mut unproven = old_servers.clone();
+    let (mut unproven, moves_items) = (old_servers.clone(), old_servers.is_some());
     if inherited.has_predecessor() {
         prepare_take_over(agent, unproven.take()).await?;
     }
@@ -124,7 +124,7 @@ async fn serve(
         tracing::info!("ready for clients");
         std::future::pending().await
     };
-    let reporting = report(agent, config, &client, &life);
+    let reporting = report(agent, config, &client, &life, moves_items);
     let successor = tokio::select! {
         ending = life.next_ending() => ending.map(|_| None)?,
         successor = handover.taken_over() => Some(successor),
@@ -154,15 +154,18 @@ pub(super) fn report<'a>(
     config: &'a Config,
     client: &'a str,
     life: &Life,
+    moves_items: bool,
 ) -> impl Future<Output = ()> + use<'a> {
     let (server, counted, certificates) =
         (life.server.clone(), life.server.clone(), life.certificates());
     let describe = move || {
         let frontend::Figures { totals, last_backup_s, .. } = server.figures();
+        let mut options = config.clients.visible_options();
+        options.extend(moves_items.then(|| MOVES_ITEMS.to_owned()));
         AgentStatus {
             name: config.name.clone(),
             client: client.to_owned(),
-            options: config.clients.visible_options(),
+            options,
             refused_commands: server.refused_commands().into(),
             refused_requests: totals.refused_requests,
             refused_logins: totals.refused_logins,

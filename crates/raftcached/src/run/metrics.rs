@@ -13,6 +13,7 @@ mod cluster;
 mod exporter;
 mod families;
 mod machine;
+mod sessions;
 
 use std::fmt;
 
@@ -116,6 +117,7 @@ impl Collector for Metrics {
         let mut families = Families(encoder);
         exporter::encode(self, &mut families)?;
         cluster::encode(self, &mut families)?;
+        sessions::encode(self, &mut families)?;
         self.machine.encode(&mut families)?;
         if self.clients.last_backup_s != 0 {
             families.gauge(

@@ -34,6 +34,9 @@ struct Table {
     requests_of_all: f64,
 }
 
+/// The entry of [`AgentStatus::options`] of an agent that takes items from old servers.
+pub const MOVES_ITEMS: &str = "--move-from";
+
 /// A member with its peer address and its secrets.
 type Contact<'a> = (ReplicaId, &'a str, Option<pb::Trust>);
 
@@ -94,6 +97,12 @@ impl Agents {
     /// The agents that call this node, ordered by name.
     pub(crate) fn list(&self) -> Vec<AgentStatus> {
         self.0.lock().live().map(|report| report.now().status).collect()
+    }
+
+    /// The number of calling agents that have `--move-from`.
+    pub(super) fn count_moving(&self) -> usize {
+        let moves = |it: &&Report| it.record.status.options.iter().any(|it| it == MOVES_ITEMS);
+        self.0.lock().live().filter(moves).count()
     }
 
     /// Also those that have stopped calling.

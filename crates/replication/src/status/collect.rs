@@ -11,11 +11,11 @@ use crate::members::fitness::Fitness;
 use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
 use crate::status::options::differences;
 use crate::status::overall::some_of;
-use crate::status::reserves::eviction_note;
+use crate::status::reserves::{eviction_advice, eviction_note};
 use crate::status::verdict::{Facts, Severity, names, verdict};
 use crate::status::{
-    ClientFigures, ClusterStatus, Downtime, NodeStatus, ReplicaStatus, Reporter, ShardStatus,
-    Slowness,
+    ClientFigures, ClusterStatus, Downtime, NodeStatus, ReplicaStatus, Reporter, SessionStatus,
+    ShardStatus, Slowness,
 };
 use crate::status::{priorities, risks};
 
@@ -53,10 +53,14 @@ impl Reporter {
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
         let replica = &self.members.replica;
-        notes.extend(eviction_note(
-            replica.reader.stats().unreserved_evictions,
-            replica.clock.now(),
-        ));
+        let (reader, now) = (&replica.reader, replica.clock.now());
+        let sessions =
+            SessionStatus::of(reader, self.members.identity().cluster().to_string(), now);
+        notes.extend(sessions.as_ref().and_then(SessionStatus::note));
+        let reserves = self.reserve_statuses();
+        let has_lost = sessions.as_ref().is_some_and(SessionStatus::has_recent_eviction);
+        let advice = eviction_advice(!reserves.is_empty(), has_lost);
+        notes.extend(eviction_note(reader.stats().unreserved_evictions, now, advice));
         notes.extend(self.upgrade_note());
         let said = || answers.iter().filter_map(MemberStatus::reply);
         notes.extend(risks::of_forming(said()).filter(|_| 1 < answers.len()));
@@ -71,7 +75,7 @@ impl Reporter {
         if self.members.is_member() && !self.members.waiting.reason().is_empty() {
             notes.push(format!("This node is waiting {}.", self.members.waiting.reason()));
         }
-        ClusterStatus { notes, reserves: self.reserve_statuses(), ..status }
+        ClusterStatus { notes, reserves, sessions, ..status }
     }
 
     /// The verdict about `answers`. The notes are the faults of voters that it does not name.
@@ -122,6 +126,7 @@ impl Reporter {
         let (index, digest) = self.members.replica.applied.digests().pop().unwrap_or_default();
         each("digest", &format_args!("{digest:016x}"));
         each("digest_at", &index);
+        each("moving_agents", &self.agents.count_moving());
         if let Some(share) = self.members.replica.reader.share() {
             each("key_share_ppm", &share.map.share_ppm(share.id));
         }

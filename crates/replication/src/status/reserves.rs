@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
 use crate::status::options::difference;
+use crate::status::sessions::is_recent;
 
 /// The memory that is reserved for the keys with one prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,20 +99,33 @@ impl Reporter {
 }
 
 /// For the operator: whether items in use have lately been evicted outside all reserves.
-pub(super) fn eviction_note(evictions: Evictions, now: UnixMillis) -> Option<String> {
+pub(super) fn eviction_note(evictions: Evictions, now: UnixMillis, advice: &str) -> Option<String> {
     let Evictions { in_use, last_in_use_at, .. } = evictions;
     let ago_s = now.0.saturating_sub(last_in_use_at.0) / 1000;
-    (in_use != 0 && ago_s < EVICTION_NOTED_S).then(|| {
+    (in_use != 0 && is_recent(last_in_use_at.0, now.0)).then(|| {
         format!(
             "Items in use are evicted outside any reserve: {in_use} so far, the last {ago_s} s ago. \
-             If they are sessions, users are logged out. Protect them with --session-reserve or \
-             --reserve on every node, as raftcached gen STORE prints, or raise -m."
+             {advice}"
         )
     })
 }
 
-/// The note outlasts the alert `RaftcachedEvicting`, whose runbook sends the operator to `status`.
-const EVICTION_NOTED_S: u64 = 15 * 60;
+pub(super) fn eviction_advice(has_reserve: bool, has_evicted_sessions: bool) -> &'static str {
+    match (has_reserve, has_evicted_sessions) {
+        (false, _) => {
+            "If they are sessions, users are logged out. Protect them with --session-reserve or \
+             --reserve on every node, as raftcached gen STORE prints, or raise -m."
+        }
+        (true, true) => {
+            "Sessions are evicted too. Raise -m or their reserve, or give their prefix to \
+             --reserve if no reserve counts them."
+        }
+        (true, false) => {
+            "No known session is evicted. If a reserve counts all your sessions, only the cache \
+             turns over; otherwise give their prefix to --reserve."
+        }
+    }
+}
 
 /// `None` if the member is down, or its version does not know the option.
 fn reserves_of(member: &MemberStatus) -> Option<Reserves> {
@@ -156,7 +170,7 @@ mod tests {
     fn only_recent_evictions_of_items_in_use_are_noted() {
         let note = |in_use, ago_s: u64| {
             let evictions = Evictions { in_use, unused: 9, last_in_use_at: UnixMillis(5) };
-            eviction_note(evictions, UnixMillis(5 + ago_s * 1000))
+            eviction_note(evictions, UnixMillis(5 + ago_s * 1000), "")
         };
         assert!(note(3, 899).unwrap().contains("3 so far, the last 899 s ago"));
         assert_eq!([note(0, 1), note(3, 900)], [None, None]);

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use replication::status::{
     AgentStatus, ClusterStatus, HolderStatus, NodeStatus, RefusedCommands, ReserveStatus,
-    SilentAgent, TlsStatus, percent,
+    SessionStatus, SilentAgent, TlsStatus, percent,
 };
 
-use crate::commands::layout::{Page, Screen, bytes, duration};
+use crate::commands::layout::{Page, Screen, bytes, duration, moment};
 use crate::config::values::HostPort;
 
 pub(super) fn text(status: &ClusterStatus, screen: Option<Screen>) -> String {
@@ -103,7 +103,7 @@ pub(crate) fn headlines(status: &ClusterStatus) -> Vec<String> {
     lines
 }
 
-/// Appends the nodes, reserves and replicas of one cluster.
+/// Appends the nodes, reserves, sessions and replicas of one cluster.
 fn shard_tables(page: &mut Page, Shard { holder, status, nodes }: &Shard<'_>) {
     if let Some(holder) = holder {
         let own = if holder.is_own { " (this one)" } else { "" };
@@ -115,6 +115,7 @@ fn shard_tables(page: &mut Page, Shard { holder, status, nodes }: &Shard<'_>) {
     let Some(status) = status else { return };
     let head = ["prefix", "reserved", "used", "items", "evictions"];
     page.table(head, status.reserves.iter().map(reserve_row).collect());
+    status.sessions.iter().for_each(|it| session_table(page, it));
     for group in &status.shards {
         let (leader, commit) = (group.leader.as_deref().unwrap_or("none"), group.commit);
         let summary = format!("  leader {leader}, term {}, commit {commit}", group.term);
@@ -129,6 +130,21 @@ fn shard_tables(page: &mut Page, Shard { holder, status, nodes }: &Shard<'_>) {
             ]
         });
         page.table_below(["replica", "applied", "lag", "digest", "at"], rows.collect());
+    }
+}
+
+fn session_table(page: &mut Page, it: &SessionStatus) {
+    let [count, expired, deleted, evicted, flushed] =
+        [it.count, it.expired, it.deleted, it.evicted, it.flushed].map(|it| it.to_string());
+    page.table(
+        ["sessions", "memory", "expired", "deleted", "evicted", "flushed"],
+        vec![[count, bytes(it.bytes), expired, deleted, evicted, flushed]],
+    );
+    let age = duration(it.now_ms.saturating_sub(it.since_ms) / 1000);
+    page.say(&format!("  counted for {age}, since {}", it.since_event));
+    for (name, at_ms) in [("flush", it.last_flush_ms), ("eviction", it.last_eviction_ms)] {
+        let when = at_ms.map_or("none in that time".to_owned(), |at_ms| moment(at_ms, it.now_ms));
+        page.say(&format!("  last {name} of a session: {when}"));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use replication::status::{AgentStatus, KeysStatus, ReserveStatus};
+use replication::status::{AgentStatus, KeysStatus, ReserveStatus, SessionStatus};
 
 use super::tests::leader;
 use super::{Machine, Metrics};
@@ -23,6 +23,7 @@ fn every_family_is_listed() {
         include_str!("agents.rs"),
         include_str!("cluster.rs"),
         include_str!("machine.rs"),
+        include_str!("sessions.rs"),
     ] {
         for rest in source.split("\"raftcached_").skip(1) {
             let name = format!("raftcached_{}", rest.split('"').next().unwrap());
@@ -34,7 +35,7 @@ fn every_family_is_listed() {
 }
 
 /// The heading of each section, and figures whose scrape has that section's families.
-fn sections() -> [(&'static str, Metrics); 8] {
+fn sections() -> [(&'static str, Metrics); 9] {
     let with = |change: fn(&mut Metrics)| {
         let mut metrics = leader();
         change(&mut metrics);
@@ -42,6 +43,7 @@ fn sections() -> [(&'static str, Metrics); 8] {
     };
     [
         ("Every node", leader()),
+        ("Sessions", with(|it| it.cluster.sessions = Some(sessions()))),
         ("With `--data-dir`", with(|it| it.machine = Machine::with_disk())),
         ("With TLS", with(|it| it.machine = Machine::with_certificate())),
         (
@@ -56,6 +58,10 @@ fn sections() -> [(&'static str, Metrics); 8] {
         ),
         ("Agents, on the leader of the first shard", with(|it| it.cluster.agents = vec![agent()])),
     ]
+}
+
+fn sessions() -> SessionStatus {
+    SessionStatus { is_since_formation: true, ..SessionStatus::default() }
 }
 
 fn agent() -> AgentStatus {

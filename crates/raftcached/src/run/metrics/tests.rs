@@ -91,6 +91,7 @@ fn cluster() -> ClusterStatus {
         agent_trouble: None,
         keys: None,
         reserves: Vec::new(),
+        sessions: None,
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),
         severity: None,
         notes: Vec::new(),

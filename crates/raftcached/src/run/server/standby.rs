@@ -68,7 +68,7 @@ impl StandbyProcess for Process<'_> {
                 reach_cluster(agent).await;
                 tracing::info!(name = config.name, "ready for clients");
             };
-            let reporting = report(agent, config, &self.client, self.life);
+            let reporting = report(agent, config, &self.client, self.life, false);
             tokio::select! {
                 ending = self.life.next_ending() => return ending,
                 _ = futures_util::future::join(announcing, reporting) => {}

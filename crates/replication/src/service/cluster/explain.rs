@@ -2,7 +2,7 @@
 
 use client::link::explanation::{Explanation, KeyEvent, KeyState, NodeAnswer, ask_about};
 use client::route::target::Target;
-use engine::{Cause, Fate, Gap, KeyHistory, Removal};
+use engine::{Cause, Fate, KeyHistory, Removal};
 use futures_util::future::join_all;
 use tonic::{Request, Status};
 use transport::pb;
@@ -14,7 +14,7 @@ use super::status::json;
 use crate::members::Members;
 use crate::members::senders::Sender;
 use crate::status::Reporter;
-use crate::status::SESSION_KEYS;
+use crate::status::{SESSION_KEYS, gap_text};
 
 impl ClusterService {
     pub(crate) async fn explain(
@@ -63,7 +63,7 @@ async fn explain_here(
     }
     let (members, reader) = (&reporter.members, &reporter.members.replica.reader);
     let at = home.fetch(Vec::new()).await.map_err(|error| error.text())?.at;
-    let KeyHistory { fate, horizon, last_flush, reserve } =
+    let KeyHistory { fate, earlier_loss, horizon, last_flush, reserve } =
         reader.history(key, at).ok_or("the key is moving to another shard: repeat the command")?;
     let ((state, detail), item, removal) = match &fate {
         Fate::Exists(item) => ((KeyState::Exists, None), Some(item), None),
@@ -72,19 +72,16 @@ async fn explain_here(
             ((KeyState::Unknown, Some("the history has no removal of it")), None, None)
         }
     };
-    let limit = match horizon.gap {
-        Gap::Formed => "the cluster was formed",
-        Gap::Snapshot => "a node restarted or caught up from a snapshot",
-        Gap::Recovered => "the cluster was recovered from one node",
-        Gap::Moved => "keys were assigned to this shard",
-        Gap::Resized => "the memory limit changed",
-        Gap::Overflow => "earlier removals no longer fit",
-    };
+    let earlier = |cause| earlier_loss.filter(|it| it.cause == cause).map(|it| event(members, it));
+    let eviction = |at| event(members, Removal { cause: Cause::Evicted, at, by: 0 });
     Ok(Explanation {
         state,
         detail: detail.map(str::to_owned),
         removal: removal.map(|removal| event(members, removal)),
         last_flush: last_flush.map(|flush| event(members, flush)),
+        last_eviction: reader.session_ends().last_eviction.map(eviction),
+        earlier_eviction: earlier(Cause::Evicted),
+        earlier_flush: earlier(Cause::Flushed),
         reserve: reserve.map(|prefix| {
             if prefix.is_empty() {
                 SESSION_KEYS.to_owned()
@@ -93,7 +90,7 @@ async fn explain_here(
             }
         }),
         history_since_ms: Some(horizon.at.0),
-        history_limit: Some(limit.to_owned()),
+        history_limit: Some(gap_text(horizon.gap).to_owned()),
         ..Explanation::of_read(item, at.max(reader.now()))
     })
 }

@@ -1,0 +1,111 @@
+//! The sessions of a cluster, and how they have ended.
+
+use engine::{Cause, Gap, MassLoss, Reader, UnixMillis};
+use serde::{Deserialize, Serialize};
+
+/// The sessions in the replica of one node. Times are cluster time, in milliseconds since 1970.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SessionStatus {
+    /// The ID of the cluster, in decimal. A cluster that forms anew has another one.
+    pub cluster: String,
+    /// The items that look like sessions, without locks and companions.
+    pub count: u64,
+    /// Their bytes of item memory, as accounted.
+    pub bytes: u64,
+    /// The cluster time of this answer, in milliseconds since 1970.
+    pub now_ms: u64,
+    /// The time from which the node that was asked knows the fields below.
+    pub since_ms: u64,
+    /// For people: the event at `since_ms`.
+    pub since_event: String,
+    /// Whether the cluster was formed at `since_ms`, without items.
+    pub is_since_formation: bool,
+    /// Sessions whose TTL has run out.
+    pub expired: u64,
+    /// Sessions that clients have deleted.
+    pub deleted: u64,
+    /// Sessions that were evicted.
+    pub evicted: u64,
+    /// Sessions that were flushed.
+    pub flushed: u64,
+    /// The time of the last flush that has ended a session.
+    pub last_flush_ms: Option<u64>,
+    /// The time of the last eviction of a session.
+    pub last_eviction_ms: Option<u64>,
+    /// The last loss of many sessions, for 15 minutes.
+    pub mass_loss: Option<SessionLoss>,
+}
+
+/// A loss of many sessions at once.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionLoss {
+    /// The cluster time, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// The sessions that were lost within a minute.
+    pub count: u64,
+    /// The main cause: `flushed`, `evicted` or `deleted`.
+    pub cause: String,
+}
+
+impl SessionStatus {
+    /// `None` until the replica has applied a command.
+    pub(super) fn of(reader: &Reader, cluster: String, now: UnixMillis) -> Option<Self> {
+        let (stats, ends) = (reader.stats(), reader.session_ends());
+        let now_ms = now.max(reader.now()).0;
+        let loss = |MassLoss { at, count, cause }| {
+            let words = [(Cause::Flushed, "flushed"), (Cause::Evicted, "evicted")];
+            let cause = words.iter().find(|it| it.0 == cause).map_or("deleted", |it| it.1);
+            SessionLoss { at_ms: at.0, count, cause: cause.to_owned() }
+        };
+        (ends.since.at.0 != 0).then(|| Self {
+            cluster,
+            count: stats.sessions,
+            bytes: stats.session_bytes,
+            now_ms,
+            since_ms: ends.since.at.0,
+            since_event: gap_text(ends.since.gap).to_owned(),
+            is_since_formation: ends.since.gap == Gap::Formed,
+            expired: ends.expired,
+            deleted: ends.deleted,
+            evicted: ends.evicted,
+            flushed: ends.flushed,
+            last_flush_ms: ends.last_flush.map(|at| at.0),
+            last_eviction_ms: ends.last_eviction.map(|at| at.0),
+            mass_loss: ends.last_mass_loss.filter(|it| is_recent(it.at.0, now_ms)).map(loss),
+        })
+    }
+
+    pub(super) fn has_recent_eviction(&self) -> bool {
+        self.last_eviction_ms.is_some_and(|at_ms| is_recent(at_ms, self.now_ms))
+    }
+
+    /// For the operator: whether many users have lately been logged out.
+    pub(super) fn note(&self) -> Option<String> {
+        let SessionLoss { at_ms, count, cause } = self.mass_loss.as_ref()?;
+        let ago_s = self.now_ms.saturating_sub(*at_ms) / 1000;
+        Some(format!(
+            "Many users were logged out {ago_s} s ago: {count} sessions were {cause} within a \
+             minute. See docs/operating/users-are-logged-out.md."
+        ))
+    }
+}
+
+/// Whether the notes still mention an event. The runbooks of the alerts rely on them.
+pub(super) fn is_recent(at_ms: u64, now_ms: u64) -> bool {
+    now_ms.saturating_sub(at_ms) < NOTED_MS
+}
+
+/// The event at which a history begins.
+pub(crate) fn gap_text(gap: Gap) -> &'static str {
+    match gap {
+        Gap::Formed => "the cluster was formed",
+        Gap::Snapshot => "a node restarted or caught up from a snapshot",
+        Gap::Recovered => "the cluster was recovered from one node",
+        Gap::Moved => "keys were assigned to this shard",
+        Gap::Resized => "the memory limit changed",
+        Gap::Overflow => "earlier removals no longer fit",
+    }
+}
+
+const NOTED_MS: u64 = 15 * 60 * 1000;
