@@ -107,6 +107,54 @@ groups:
           action: "raftcached status names the commands, and the log their clients"
           runbook: docs/operating/pages-fail.md
 
+  # Every node counts the same sessions, so these rules take the figures of each shard's leader.
+  - name: raftcached-sessions
+    interval: 15s
+    rules:
+      - record: instance:raftcached_serving:leader
+        expr: raftcached_serving == 1 and on (job, instance) raftcached_is_leader == 1
+      - record: cluster:raftcached_sessions:count
+        expr: max by (job, cluster_id) (raftcached_sessions and on (job, instance) instance:raftcached_serving:leader)
+      - record: cluster:raftcached_sessions:timestamp
+        expr: max by (job, cluster_id) (timestamp(raftcached_sessions))
+      # A cluster that has restarted empty knows of no loss. These are the sessions of each cluster that
+      # is gone, if another one has formed since. The 5 s allow for the duration of a scrape.
+      - record: job:raftcached_sessions:vanished
+        expr: >-
+          sum by (job) (
+          last_over_time(cluster:raftcached_sessions:count[1h])
+          and (last_over_time(cluster:raftcached_sessions:timestamp[1h]) - 5 < on (job) group_left ()
+          max by (job) (timestamp(raftcached_cluster_age_seconds) - (raftcached_cluster_age_seconds < 900)))
+          unless cluster:raftcached_sessions:timestamp)
+        labels: {cause: lost in a restart}
+
+      - alert: RaftcachedSessionsLost
+        expr: >-
+          sum by (job, cause) (raftcached_sessions_lost and on (job, instance) instance:raftcached_serving:leader) >= 20
+          or job:raftcached_sessions:vanished >= 20
+        labels: {severity: critical}
+        annotations:
+          summary: "Many users were logged out at once: {{ $value }} sessions were {{ $labels.cause }}"
+          action: "raftcached status; look for the target audit in the logs of agents and nodes"
+          runbook: docs/operating/users-are-logged-out.md
+
+      - alert: RaftcachedSessionsOutgrowMemory
+        # Memory is nearly full, and sessions fill their reserve, or half of the memory outside any reserve.
+        expr: >-
+          max by (job) (
+          memcached_current_bytes / memcached_limit_bytes > 0.9
+          and on (job, instance) instance:raftcached_serving:leader
+          and on (job, instance) (
+          raftcached_reserve_used_bytes{prefix="session keys"} > 0.9 * raftcached_reserve_size_bytes
+          or raftcached_session_bytes - (sum without (prefix) (raftcached_reserve_used_bytes) or 0 * raftcached_session_bytes)
+          > 0.5 * memcached_limit_bytes))
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sessions will soon be evicted: memory is {{ $value | humanizePercentage }} full, and no reserve has room for them"
+          action: "raise --memory-limit, or --session-reserve if other items fill the memory; look for crawlers"
+          runbook: docs/operating/items-are-evicted.md
+
   - name: raftcached
     rules:
       - alert: RaftcachedAllDown
@@ -205,7 +253,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} evicts items that are in use: users may be logged out"
-          action: "raise --memory-limit on all nodes"
+          action: "raftcached status says whether sessions are among them, and what to do"
           runbook: docs/operating/items-are-evicted.md
 
       - alert: RaftcachedReserveFull

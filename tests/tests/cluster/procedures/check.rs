@@ -129,7 +129,8 @@ impl Pair {
         let mut harm = users.harm();
         let completion = completion.and_then(|()| {
             let Some(prometheus) = prometheus else { return Ok(()) };
-            prometheus.check_quiet().and_then(|()| prometheus.check_dashboard())
+            prometheus.check_quiet(record.has_lost_sessions.then_some("RaftcachedSessionsLost"))?;
+            prometheus.check_dashboard()
         });
         for outage in troubled.iter().flatten().flat_map(|time| plan.outages(time, &record)) {
             println!("{} pages failed while the trouble cost the quorum", harm.excuse(&outage));

@@ -11,6 +11,7 @@ use super::nodes::{plain_agent, take_agents_over};
 use super::operator::{LOOK_EVERY, Operator, PATIENCE};
 use super::say;
 use super::store::Store;
+use super::users::lock;
 
 pub(super) fn back_up_one_night(operator: &Operator<'_>) -> Result<()> {
     operator.begin()?;
@@ -57,6 +58,7 @@ pub(super) fn restore(operator: &Operator<'_>) -> Result<()> {
     // A real backup is older than the locks in it, whose TTLs it keeps to the second.
     client.let_pass(LOCK_TTL + Duration::from_secs(1))?;
     delete(operator.users.idle_sessions())?;
+    lock(&operator.record).has_lost_sessions = true;
     operator.run(0, &page.command("restore --check")?)?;
     operator.begin()?;
     let restored = operator.bed.shell(0)?.run(&page.command("restore sessions.items")?)?;

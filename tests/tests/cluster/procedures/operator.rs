@@ -25,6 +25,8 @@ pub(super) struct Operator<'a> {
 /// The events of a run that the verdict and the control run need.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Record {
+    /// Whether the steps have played a mistake that logs many users out.
+    pub(super) has_lost_sessions: bool,
     /// The users' page count at the start of each day.
     pub(super) days: Vec<usize>,
     /// The times from each crash, and each accepted drain, until the node was ready again.

@@ -48,16 +48,21 @@ impl<'a> Prometheus<'a> {
         Ok(self.ask(query)?.iter().filter_map(name).collect())
     }
 
-    /// Fails if an alert has fired, or if one that is pending goes on to fire.
-    pub(super) fn check_quiet(&self) -> Result<()> {
+    /// Fails if another alert than `expected` has fired, or is pending and goes on to fire.
+    pub(super) fn check_quiet(&self, expected: Option<&str>) -> Result<()> {
         // An agent that has just vanished counts as silent after 12 s.
         let later = std::time::UNIX_EPOCH.elapsed()?.as_secs() + 14;
         self.wait_for(&format!("timestamp(raftcached_agents_silent) > {later}"))?;
-        self.wait_for(
-            r#"ALERTS{alertstate="firing"} or absent(ALERTS or raftcached_agents_silent > 0)"#,
-        )?;
+        let others = format!("alertname!={:?}", expected.unwrap_or_default());
+        self.wait_for(&format!(
+            "ALERTS{{{others}, alertstate='firing'}} \
+             or absent(ALERTS{{{others}}} or raftcached_agents_silent > 0)"
+        ))?;
         let fired = wait_every(ASK_EVERY, "the alerts", PATIENCE, || self.fired())?;
-        ensure!(fired.is_empty(), "alerts fire without a trouble: {fired:?}");
+        ensure!(
+            fired.iter().all(|it| Some(it.as_str()) == expected),
+            "alerts fire without a trouble: {fired:?}"
+        );
         Ok(())
     }
 
