@@ -2,6 +2,7 @@
 # Every session store of docs/sessions/ with the code of its page, real kill -9.
 # Usage: run.sh [--debian SUITE] [--control] [--variant NAME]..., see driver.py --help.
 #        run.sh tomcats|overlaps [--variant NAME]..., see these programs in slow/.
+#        run.sh logouts, as root, see logouts/main.py.
 # With --debian, the applications in PHP and Ruby run as that release of Debian has them.
 #
 # Installs the languages from Debian when missing, and the libraries, pinned, from the registry of
@@ -82,6 +83,14 @@ if [ "${1-}" = tomcats ]; then
     for major in 7 8 9 10 11; do cached_tomcat "$major"; done
     cached_legacy_tomcat
     run_slow "$@"
+fi
+
+if [ "${1-}" = logouts ]; then
+    cached "$installed/node" install_node "$apps/package-lock.json"
+    cd "$root"
+    # A network of its own, because the test needs the default ports.
+    PYTHONPATH="$here:$root/tests/shared" exec unshare --net sh -c 'ip link set lo up && exec "$@"' - \
+        python3 -B "$here/logouts/main.py" "$installed"
 fi
 
 cached_python_and_node() {

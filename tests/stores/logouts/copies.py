@@ -1,0 +1,89 @@
+"""`import`, `restore`, `backup` and `delete` end with the truth about their target."""
+
+import signal
+
+import cluster
+from shop import Shop, address, run, store, talk, wait
+
+# The old memcached has the default port, in the test's own network.
+OLD = 11211
+
+
+def forgotten_target(shop: Shop) -> None:
+    shop.start(cluster.Process("memcached", cluster.stock_memcached(OLD), shop.directory))
+    wait("memcached", lambda: cluster.listens(OLD))
+    store(OLD, (f"sess:old{n}" for n in range(100)), 10)
+    file = shop.directory / "old.items"
+    shop.expect("backup still reads a memcached", run("backup", file), "^100 items.*exit 0")
+    for words in (["import", "--from", address(OLD)], ["restore", file], ["delete", "--prefix=x"]):
+        shop.expect(f"{words[0]} refuses it by default", run(*words), "no raftcached.*exit 1")
+        shop.expect("but not by name", run(*words, "--to", address(OLD)), "exit 0")
+
+
+def follow(shop: Shop, name: str, hangup: str = "default") -> cluster.Process:
+    argv = ["env", f"--{hangup}-signal=HUP", shop.nodes.binary(), "import", "--follow"]
+    process = cluster.Process(name, argv, shop.directory)
+    shop.start(process, "--from", address(OLD), "--to", address(shop.port))
+    wait("the first round", lambda: "items copied" in process.log.read_text())
+    return process
+
+
+def end(process: cluster.Process, number: signal.Signals) -> str:
+    assert process.child
+    process.child.send_signal(number)
+    status = process.child.wait(120)
+    return f"{process.log.read_text()}exit {status}"
+
+
+def wait_copy(shop: Shop, key: str) -> None:
+    store(OLD, [key], 10)
+    wait(f"a copy of {key}", lambda: "VALUE" in talk(shop.port, f"get {key}"))
+
+
+def signals(shop: Shop) -> None:
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        said = end(follow(shop, number.name), number)
+        shop.expect(f"{number.name} gets a report", said, f"in total: 100 .*exit {128 + number}")
+    process = follow(shop, "nohup", hangup="ignore")
+    assert process.child
+    process.child.send_signal(signal.SIGHUP)
+    talk(shop.redis, "SELECT 1", "FLUSHDB")
+    talk(shop.port, *(f"delete sess:old{n}" for n in range(100)))
+    wait_copy(shop, "sess:late")
+    said = end(process, signal.SIGINT)
+    shop.expect("nohup, logouts and another database's flush do no harm", said, "exit 0")
+    shop.expect("no marker stays", talk(shop.redis, "KEYS raftcached:*"), r"^\*0")
+
+
+def emptied_target(shop: Shop) -> None:
+    def flush() -> None:
+        talk(shop.nodes.client_ports[1], "flush_all")
+
+    for name, empty in (("flush", flush), ("restart", shop.restart_empty)):
+        process = follow(shop, name)
+        empty()
+        shop.expect_soon(f"import warns of a {name}", process.log.read_text, "warning: copies are")
+        wait_copy(shop, f"sess:after-{name}")
+        said = end(process, signal.SIGINT)
+        shop.expect("and ends with 1", said, "in total: .*copies are missing.*exit 1$")
+
+
+def warnings(shop: Shop) -> None:
+    crowd, file = shop.log_in(2), shop.directory / "shop.items"
+    shop.run("backup", file)
+    for user in crowd:
+        user.request("/logout")
+    shop.expect("restore warns", shop.run("restore", file), "stderr: .*undone; 4 of .*exit 0")
+    store(shop.port, [":1:page", ":1:sess:lock", f":1:django.contrib.sessions.cache{0:032}"], 9)
+    said = shop.run("delete", "--prefix", ":1:")
+    shop.expect("delete warns", said, "^3 items.*stderr: .* 1 of .* like sessions.*exit 0")
+    _, _, _, admin = shop.start_agent("moving", "--move-from", address(OLD))
+    said = run("delete", "--prefix", "x", "--admin", admin)
+    shop.expect("delete warns of --move-from", said, "stderr: .*not deleted.*exit 0")
+    backup = ["backup", "/dev/null", "--admin", address(shop.nodes.admin_ports[0])]
+    shop.expect_soon(
+        "so does backup on a node", lambda: run(*backup), "stderr: .*not saved.*exit 0"
+    )
+
+
+SCENES = (forgotten_target, signals, emptied_target, warnings)

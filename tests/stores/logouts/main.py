@@ -1,0 +1,37 @@
+"""No mass logout goes unnoticed: by alerts, `status`, `explain`, copying commands or the log.
+
+usage: tests/stores/run.sh logouts
+
+All scenes play in one shop, in order. With PATIENCE=5 and the RAFTCACHED_BIN of release 0.4, the run
+shows which claims that release breaks.
+"""
+
+import contextlib
+import pathlib
+import signal
+import sys
+import tempfile
+
+import audit
+import cluster
+import copies
+import losses
+import scenario
+from shop import Shop
+
+
+def main() -> int:
+    report = cluster.Report()
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
+        try:
+            shop = Shop(pathlib.Path(directory), pathlib.Path(sys.argv[1]), report, stack)
+            for scene in (*losses.SCENES, *copies.SCENES, *audit.SCENES):
+                scene(shop)
+        except Exception:
+            scenario.print_ends(directory)
+            raise
+    return report.finish()
+
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+sys.exit(main())
