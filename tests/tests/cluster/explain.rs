@@ -104,15 +104,16 @@ fn each_cause_is_named_after_a_failover_and_a_restart() -> Result<()> {
         }
     }
     let check = |admin| {
-        wait_for("the name", PATIENCE, || explain(&fleet, admin, "a")?.check(0, "agent shop"))?;
+        wait_for("the name", PATIENCE, || explain(&fleet, admin, "a")?.check(0, "  agent shop"))?;
         for (_, words, verdict) in CASES {
             let said = explain(&fleet, admin, words)?;
             said.check(0, verdict)?;
-            ensure!(said.text.contains("agent shop (127.0.0.1)") != verdict.starts_with("EX"));
+            let has_sender = said.text.contains("Through     agent shop (127.0.0.1)");
+            ensure!(has_sender != verdict.starts_with("EX"));
             ensure!(!said.text.contains("secret"));
         }
         explain(&fleet, admin, "sess:e -o json")?.check(0, r#""reserve":"sess:""#)?;
-        explain(&fleet, admin, "never")?.check(1, "Last flush")
+        explain(&fleet, admin, "never")?.check(1, "Last flush  2")
     };
     fleet.kill(fleet.leader(0)?)?;
     check(shop.admin)?;
