@@ -101,8 +101,8 @@ pub enum Admin<'a> {
     /// `backup_done`, which memcached lacks: a scheduled backup has succeeded; answered by
     /// [`crate::ReplyTo::done`].
     BackupDone,
-    /// `announce TOOL`, which memcached lacks: the client is this command of raftcached; answered by
-    /// [`crate::ReplyTo::done`].
+    /// `announce TOOL`, which memcached lacks: the client is this command of raftcached; answered
+    /// by [`crate::ReplyTo::done`].
     Announce(&'static str),
     /// `mn`: answer ([`crate::ReplyTo::done`]) once everything before it has been answered.
     MetaNoop,

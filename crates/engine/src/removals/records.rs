@@ -155,9 +155,9 @@ impl Set {
         (0..WAYS).find(|way| lows[*way] == low && highs[*way] == high).map(|it| self.queue.find(it))
     }
 
-    /// Gives up a record of the lowest rank that exceeds its quota, and returns its place: the oldest
-    /// expiry, or else the oldest record. There is such a rank, because the counts include the new
-    /// record.
+    /// Gives up a record of the lowest rank that exceeds its quota, and returns its place: the
+    /// oldest expiry, or else the oldest record. There is such a rank, because the counts include
+    /// the new record.
     #[inline]
     fn displace(&mut self) -> u32 {
         let rank = QUOTAS.iter().zip(&self.counts).position(|(quota, count)| quota < count);

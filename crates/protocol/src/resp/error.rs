@@ -110,7 +110,8 @@ impl RespError {
             }
             Self::UnknownVersion => "NOPROTO unsupported protocol version",
             Self::UnsupportedCommand(name) if matches!(name.as_str(), "cluster" | "sentinel") => {
-                "UNSUPPORTED raftcached does not have the command '{}': configure a standalone server"
+                "UNSUPPORTED raftcached does not have the command '{}': configure a standalone \
+                 server"
             }
             Self::UnsupportedCommand(_) => "UNSUPPORTED raftcached does not have the command '{}'",
             Self::UnsupportedOption(_) => "UNSUPPORTED raftcached does not have the option '{}'",

@@ -143,10 +143,12 @@ mod tests {
 
     #[test]
     fn the_manual_shows_the_real_text() {
+        let flush = serde_json::json!({
+            "at_ms": 1_790_000_000_000_u64, "endpoint": "shop1", "address": "10.0.0.7",
+        });
         let explanation = serde_json::json!({
             "state": "flushed", "now_ms": 1_790_000_252_000_u64, "reserve": "memc.sess.key.",
-            "removal": {"at_ms": 1_790_000_000_000_u64, "endpoint": "shop1", "address": "10.0.0.7"},
-            "last_flush": {"at_ms": 1_790_000_000_000_u64, "endpoint": "shop1", "address": "10.0.0.7"},
+            "removal": flush, "last_flush": flush,
             "history_since_ms": 1_789_900_000_000_u64, "history_limit": "the cluster was formed",
             "nodes": [{"name": "n1"}, {"name": "n2"}, {"name": "n3"}],
         });

@@ -25,7 +25,8 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
     ];
     families.counters(
         "raftcached_sessions_ended",
-        "Sessions that were expired, deleted, evicted or flushed; a node that replays its log counts them again.",
+        "Sessions that were expired, deleted, evicted or flushed; a node that replays its log \
+         counts them again.",
         ends.map(|(cause, count)| ([("cause", cause)], count)),
     )?;
     let lost =
@@ -40,7 +41,8 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
     }
     families.gauge(
         "raftcached_cluster_age_seconds",
-        "Time since the cluster was formed without items; absent once the node has loaded a snapshot.",
+        "Time since the cluster was formed without items; absent once the node has loaded \
+         a snapshot.",
         Duration::from_millis(it.now_ms.saturating_sub(it.since_ms)).as_secs_f64(),
     )
 }
