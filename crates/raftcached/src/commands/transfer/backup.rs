@@ -16,7 +16,9 @@ use super::pace::Pace;
 use super::reader::{EMPTIED, Kind, Reader};
 use super::retention;
 use super::spool::Spool;
-use crate::commands::progress::{catch_termination, is_interrupted};
+use crate::commands::progress::{
+    EXIT_INTERRUPTED, catch_termination, is_interrupted, signal_status,
+};
 use crate::config::values::HostPort;
 use crate::streams::{print_error, print_line};
 
@@ -105,7 +107,14 @@ pub(crate) fn run(options: &BackupOptions) -> anyhow::Result<u8> {
     }
     let spool_dir = options.spool_dir.as_deref().or(output.path().map(directory_of));
     let spool = Spool::new(GuardedFile::temporary(spool_dir, &admins)?, before.item_count);
-    let count = save(&mut reader, spool, &mut file, &name)?;
+    let count = match (save(&mut reader, spool, &mut file, &name), signal_status()) {
+        // SIGTERM and SIGHUP keep the status that they have without a handler.
+        (Err(error), Some(status)) if status != EXIT_INTERRUPTED => {
+            print_error(format_args!("{error:#}"));
+            return Ok(status);
+        }
+        (count, _) => count?,
+    };
     if reader.was_emptied(&before)? {
         reader.gaps.add_unknown(EMPTIED);
     }
