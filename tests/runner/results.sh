@@ -93,6 +93,8 @@ summarize() {
             fi
         done < <(skips_in "$log")
         mapfile -t -O "${#notes[@]}" notes < <(sed -n "s/^EXPECTED FAILURE:/expected failure in $stage:/p" "$log")
+        # A random seed cannot be replayed if only the end of the output is kept.
+        mapfile -t -O "${#notes[@]}" notes < <([ "$failed" = 0 ] || grep -aE '^(VIOLATION|porcupine:) ' "$log")
         table+=("$(show_result "$stage" "$passed" "$failed" "$skipped" "$seconds")")
         total=($((total[0] + passed)) $((total[1] + failed)) $((total[2] + skipped)))
     done < "$1"
