@@ -117,6 +117,7 @@ impl Lookout {
 
     /// Keeps a record of each contact, and lets requests go to the members if they may.
     fn update_nodes(&mut self, outside: &mut Outside) {
+        let writes_to = outside.writes_to();
         let (mut contacts, nodes) = (self.contacts(), &mut outside.nodes);
         let is_new = |address: &String| contacts.iter().all(|known| known.0 != *address);
         self.hearsay.retain(|_, address| self.outage_since.is_some() && is_new(address));
@@ -156,7 +157,11 @@ impl Lookout {
             );
         }
         let outage_since = self.outage_since.unwrap_or(outside.now);
-        nodes.elect(leader, view.term, |since| since + outside.timing.budget <= outage_since);
+        // The election cannot be the cause of a silence that began well before it.
+        let is_old = |since| since + outside.timing.budget <= outage_since;
+        nodes.elect(leader, view.term, |node| {
+            Some(node.key) == writes_to || node.unreached_since.is_some_and(is_old)
+        });
         self.has_few_nodes = nodes.are_few();
         nodes.is_shard = self.sought.lock().holder.is_some();
     }

@@ -141,9 +141,9 @@ impl Nodes {
         self.all = vec![node];
     }
 
-    /// Takes the leader of `term` from a poll. `is_old` tells whether a node's silence began well
-    /// before the election, which then cannot be its cause.
-    pub(super) fn elect(&mut self, leader: Leader, term: u64, is_old: impl Fn(Instant) -> bool) {
+    /// Takes the leader of `term` from a poll. `is_tried` holds for a node of which this endpoint
+    /// already knows whether writes reach it.
+    pub(super) fn elect(&mut self, leader: Leader, term: u64, is_tried: impl Fn(&Node) -> bool) {
         let is_at = |node: &&mut Node| match (&leader, &node.member) {
             (Leader::Peer(peer), Some(member)) => {
                 (&peer.member.peer, &peer.member.name) == (&node.contact.0, &member.name)
@@ -156,8 +156,7 @@ impl Nodes {
             node.into_iter().for_each(|node| node.backoff.reset());
             let elected = self.leader_key.filter(|_| self.term != 0 && self.term != term);
             for node in &mut self.all {
-                node.is_untried =
-                    Some(node.key) == elected && !node.unreached_since.is_some_and(&is_old);
+                node.is_untried = Some(node.key) == elected && !is_tried(node);
             }
             (self.leader, self.term) = (leader, term);
         }

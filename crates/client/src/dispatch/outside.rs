@@ -26,6 +26,7 @@ pub(super) struct Outside {
 struct Stream {
     id: StreamId,
     node: NodeKey,
+    is_forward: bool,
     /// How and when it was asked for, until it is open.
     opening: Option<(Opening, Instant)>,
 }
@@ -40,9 +41,20 @@ impl Outside {
     pub(super) fn open(&mut self, node: NodeKey, opening: Opening) -> StreamId {
         self.stream_count += 1;
         let id = StreamId(self.stream_count);
-        self.streams.push(Stream { id, node, opening: Some((opening.clone(), self.now)) });
+        let is_forward = matches!(opening, Opening::Forward(_));
+        self.streams.push(Stream {
+            id,
+            node,
+            is_forward,
+            opening: Some((opening.clone(), self.now)),
+        });
         self.actions.push_back(Action::Open(id, opening));
         id
+    }
+
+    /// The node to which the stream for writes is open.
+    pub(super) fn writes_to(&self) -> Option<NodeKey> {
+        self.streams.iter().find(|it| it.is_forward && it.opening.is_none()).map(|it| it.node)
     }
 
     /// Since when the oldest stream to `node` has been opening.
@@ -99,7 +111,7 @@ impl Outside {
         let (opening, Some(node)) = (known.opening.take(), self.nodes.get(known.node)) else {
             return true;
         };
-        node.is_untried &= !matches!(opening, Some((Opening::Forward(_), _)));
+        node.is_untried &= !(known.is_forward && opening.is_some());
         if !matches!(event, StreamEvent::Broken) {
             (node.heard_at, node.unreached_since) = (Some(self.now), None);
         } else if let Some((_, since)) = opening {

@@ -76,3 +76,13 @@ async fn a_dead_follower_is_not_polled_for_each_slow_request() {
     script.pass(ms(1900)).await;
     assert_eq!(script.polls.iter().filter(|it| it.1 == 3).count(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_elected_again_serves_reads() {
+    let mut script = Script::agent();
+    script.status.term = 2;
+    script.tell(Event::Doubt);
+    script.pass(ms(10)).await;
+    let _get = script.get();
+    assert_eq!(script.opened_for_reads, [1]);
+}
