@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use canary::Canary;
 use engine::UnixMillis;
 use http::HeaderMap;
 use parking_lot::Mutex;
@@ -114,7 +115,11 @@ impl Channels {
     /// The timeout for opening a stream. An attempt that is given up has cost the node as much as
     /// one that succeeds, and all agents open their streams at once after an election.
     pub(super) fn open_limit(&self) -> Duration {
-        if self.is_of_agent { self.timing.overloaded_call() } else { self.timing.call() }
+        match self.is_of_agent {
+            true if Canary::HandshakesWasted.is_planted() => self.timing.budget,
+            true => self.timing.overloaded_call(),
+            false => self.timing.call(),
+        }
     }
 
     /// A timer for the periods between messages.
