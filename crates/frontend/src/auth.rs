@@ -116,12 +116,12 @@ impl Credentials {
         users.logins.iter().any(|known| known.id == login).then_some(login)
     }
 
-    /// The name of a user who has logged in, unless the file has changed that user since.
+    /// Returns the user name of `login`, or `None` if the password file no longer has that login.
     pub(crate) fn name_of(&self, login: LoginId) -> Option<String> {
         self.name_where(|known| known.id == login)
     }
 
-    /// `name`, if the file has such a user.
+    /// Returns `name` if the password file has such a user.
     pub(crate) fn known_name(&self, name: &[u8]) -> Option<String> {
         self.name_where(|known| known.name == name)
     }

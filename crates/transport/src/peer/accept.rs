@@ -82,8 +82,8 @@ struct Opened {
 }
 
 impl Opened {
-    /// `None` if the caller is silent, or has left. The time in the queue is not held against it,
-    /// because it would only call again.
+    /// Waits for the caller's turn, and returns `None` if the caller is silent or has left. The
+    /// queue has no timeout, because a caller that is turned away would only call again.
     async fn await_turn(&mut self, turns: &Turns, refusals: &Refusals) -> Option<()> {
         if self.is_agent {
             // A turn is of no use if this thread must wait for another one to see the bytes.

@@ -57,8 +57,8 @@ impl Lookout {
         }
     }
 
-    /// Takes the nodes whose polls are late for silent. One whose streams have carried a message
-    /// since may only be slow to admit the poll, unless a write is `waiting_since` as long.
+    /// Marks a node as silent when its poll is late. A node whose streams have carried a message
+    /// during the poll is marked only if the write of `waiting_since` is late too.
     pub(in crate::dispatch) fn note_silence(
         &mut self,
         waiting_since: Option<Instant>,
