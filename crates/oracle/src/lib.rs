@@ -7,7 +7,7 @@
 //!
 //! A history is linearizable if every operation can be given a moment between its call and its
 //! return at which it took effect, so that the replies are those of one memcached. Keys are
-//! independent, so that each is judged by itself.
+//! independent, so that each is judged by itself. [`check_across_keys`] adds a pipeline's order.
 //!
 //! # Invariants
 //!
@@ -43,6 +43,7 @@
 //! Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects"; memcached
 //! `doc/protocol.txt`; <https://github.com/anishathalye/porcupine>.
 
+mod across_keys;
 mod action;
 mod durability;
 mod edit;
@@ -57,6 +58,7 @@ mod verdict;
 
 use std::collections::BTreeMap;
 
+pub use across_keys::check_across_keys;
 pub use durability::{FINAL_CLIENT, final_reads, survived};
 pub use edit::{Edit, Verb};
 pub use history::{Input, Operation, Output, Ttl};

@@ -95,7 +95,7 @@ impl fmt::Display for Violation {
 const PREFIX_SHOWN: usize = 12;
 
 /// One operation on one line, times in milliseconds.
-struct Line<'a>(&'a Operation);
+pub(crate) struct Line<'a>(pub(crate) &'a Operation);
 
 impl fmt::Display for Line<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
