@@ -77,6 +77,8 @@ struct Script {
     /// The times at which a new connection was tried, and all polls.
     connections: Vec<Instant>,
     polls: Vec<(Instant, ReplicaId)>,
+    /// The polls that wait for the next leader.
+    held_polls: usize,
     /// The addresses to which a connection for polls is open.
     polled_at: BTreeSet<String>,
     probes: usize,
@@ -164,6 +166,7 @@ impl Script {
             wake_ups: 0,
             connections: Vec::new(),
             polls: Vec::new(),
+            held_polls: 0,
             polled_at: BTreeSet::new(),
             probes: 0,
         };
@@ -205,7 +208,8 @@ impl Script {
                 self.streams.retain(|it| it.0 != stream);
                 self.later.retain(|it| !matches!(it.1, Event::Stream(of, _) if of == stream));
             }
-            Action::Poll { contact, limits, confirms, .. } => {
+            Action::Poll { contact, limits, confirms, request } => {
+                self.held_polls += usize::from(self.status.term < request.awaits_term);
                 let id = contact.0[contact.0.len() - 1..].parse().unwrap();
                 let address = contact.0.clone();
                 self.polls.push((self.now, id));

@@ -52,7 +52,7 @@ impl Lookout {
             };
             match self.due(node, outside, waiting_since, is_busy) {
                 Some(due) if outside.now < due => outside.timers.wake_at(due),
-                Some(_) | None => self.poll(node.key, is_busy, outside),
+                Some(_) | None => self.poll(node.key, waiting_since, is_busy, outside),
             }
         }
     }
@@ -123,10 +123,19 @@ impl Lookout {
         Some(rested_at.map_or(due, |at| at.max(due)))
     }
 
-    fn poll(&self, key: NodeKey, is_busy: bool, outside: &mut Outside) {
+    fn poll(
+        &self,
+        key: NodeKey,
+        waiting_since: Option<Instant>,
+        is_busy: bool,
+        outside: &mut Outside,
+    ) {
         let Outside { now, identity, timing, nodes, timers, actions, .. } = outside;
-        let awaits_term =
-            self.outage_since.filter(|_| nodes.term != 0).map_or(0, |_| nodes.term + 1);
+        // The followers of a silent leader elect another before the leader's own poll is late.
+        let may_elect = waiting_since.is_some_and(|since| since + LATE_AFTER <= *now)
+            && nodes.leader_node().is_some_and(|leader| leader.key != key);
+        let awaits = nodes.term != 0 && (may_elect || self.outage_since.is_some());
+        let awaits_term = if awaits { nodes.term + 1 } else { 0 };
         let request = pb::StatusRequest {
             expected_holder: self.sought.lock().holder.as_ref().map_or(0, |holder| holder.id),
             awaits_term,

@@ -325,3 +325,12 @@ async fn an_address_from_a_node_without_a_leader_is_polled_beside_the_known_one(
     let follows = answer_at(&mut script, ("moved".to_owned(), None), "n3", 6);
     assert_eq!(follows, CLUSTER, "a stranger at that address would report false misses");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_followers_of_a_silent_leader_are_asked_to_hold_their_replies() {
+    let mut script = Script::agent();
+    let _set = script.set();
+    script.held_polls = 0;
+    script.pass(ms(101)).await;
+    assert_eq!((script.held_polls, script.outage()), (2, None));
+}
