@@ -51,9 +51,10 @@ pub(crate) struct Duties {
 impl Duties {
     /// Runs for as long as the node does.
     pub(crate) async fn run(self) {
-        let Replica { contact, leading, patience, vitals, .. } = &*self.members.replica;
+        let Replica { contact, leading, patience, timing, vitals, .. } = &*self.members.replica;
         let (mut look_at, mut pause_until) = (Instant::now(), Instant::now());
         let (mut looks, mut followed_at) = (0_u32, Instant::now());
+        let mut was_heard = false;
         let mut alarm = self.members.replica.channels.alarm();
         let mut under_way: Option<BoxFuture<'static, Duration>> = None;
         loop {
@@ -82,6 +83,10 @@ impl Duties {
             followed_at = followed.map_or(followed_at, |at| at.max(followed_at));
             if self.keep_leading(&view, is_due, followed_at).await {
                 looks = 0;
+            }
+            let is_heard = !view.leads() && now < contact.heard() + timing.lease;
+            if std::mem::replace(&mut was_heard, is_heard) && !is_heard {
+                failure_detector::prepare_election(&self.members.replica, &view);
             }
             self.members.replica.allow_elections(self.may_stand(&view));
             lease::renew(&self.members.replica, &view, now);

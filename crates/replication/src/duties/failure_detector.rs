@@ -32,8 +32,19 @@ pub(crate) async fn replace_dead_leader(replica: Arc<Replica>) {
                 leader = peer.member.name,
                 "the leader refuses connections: starting an election"
             );
+            prepare_election(&replica, &replica.view());
             campaign(&replica, &peer).await;
         }
+    }
+}
+
+/// Connects to the other voters, so that the handshakes are over when an election begins.
+pub(super) fn prepare_election(replica: &Replica, view: &RaftView) {
+    let voters = view.voters();
+    let is_asked = |id| id != view.id() && Some(id) != view.leader() && voters.contains(&id);
+    for (id, member) in view.members().filter(|it| is_asked(it.0) && voters.contains(&view.id())) {
+        let (channels, peer) = (Arc::clone(&replica.channels), Peer { id, member: member.clone() });
+        tokio::spawn(async move { channels.connect_for_votes(&peer).await });
     }
 }
 

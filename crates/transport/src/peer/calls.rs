@@ -114,6 +114,13 @@ impl Channels {
         self.within(limit, pb::STATUS.ask(channel, request)).await
     }
 
+    /// Opens the connection for votes and heartbeats, by a call without an effect.
+    pub async fn connect_for_votes(&self, to: &Peer) -> Result<(), Status> {
+        let channel = self.channel_to(&to.member, Traffic::Urgent)?;
+        let request = self.identity.envelope(to.id).wrap(pb::StatusRequest::default());
+        self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await.map(drop)
+    }
+
     /// Asks the node at `address` for its status, without being in its cluster: for agents.
     pub async fn status_at(
         &self,
