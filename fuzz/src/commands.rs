@@ -63,6 +63,10 @@ pub fn command<'a>(input: &mut Input<'a>, index: u64) -> Command<'a> {
             let number = u16::from(input.flag());
             Command::AssignKeys(Part { whole: 7, number, count: 2 })
         }
+        _ if input.byte() < 64 => Command::Chain(engine::ChainId::new(u64::from(input.byte() % 8))),
+        _ if input.byte() < 64 => {
+            Command::Read { key, len_max: input.byte().into(), is_use: input.flag() }
+        }
         _ if input.byte() < 32 => Command::Reserve { reserves: input.pick(&RESERVES) },
         _ if input.flag() => {
             // A position in one of the last entries is the most likely to match the item's.

@@ -37,7 +37,7 @@ pub fn is_before(commit: &str, name: &str) -> bool {
 
 /// Whether an upgrade from the release at `commit` ends with `member finish-upgrade`.
 pub fn has_older_state(commit: &str) -> bool {
-    is_before(commit, "0.4")
+    versions().any(|version| version == (commit, "0.4")) || is_before(commit, "0.4")
 }
 
 /// The commits and names of `versions.txt`.

@@ -52,6 +52,15 @@ impl Strace {
         Ok(Self { _tracer: tracer, log })
     }
 
+    /// The syncs that have begun since the tracer attached.
+    ///
+    /// # Errors
+    ///
+    /// When the tracer's log cannot be read.
+    pub fn sync_count(&self) -> Result<usize> {
+        Ok(std::fs::read_to_string(&self.log)?.matches("sync(").count())
+    }
+
     /// When the first call failed, as time since 1970.
     ///
     /// # Errors

@@ -120,6 +120,8 @@ pub enum Canary {
     BulkWritersUnpaced,
     /// Agents drop connections that are still opening, and nodes sign for callers that have left.
     HandshakesWasted,
+    /// A node looks up a logged read when its outcome arrives, after the writes behind it.
+    ReadOvertaken,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -152,7 +154,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 53] = [
+    pub const OF_ONE_CLUSTER: [Self; 54] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -206,6 +208,7 @@ impl Canary {
         Self::AnyDiskSucceeds,
         Self::BulkWritersUnpaced,
         Self::HandshakesWasted,
+        Self::ReadOvertaken,
     ];
 
     /// Whether the calling thread has this bug.

@@ -159,6 +159,11 @@ impl Agent {
         self.writes.propose(command, since.into())
     }
 
+    /// As [`engine::Backend::logs_reads`].
+    pub fn logs_reads(&self) -> bool {
+        self.writes.logs_reads()
+    }
+
     /// Waits until [`Agent::propose`] may succeed again.
     ///
     /// # Errors

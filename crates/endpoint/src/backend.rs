@@ -60,7 +60,7 @@ impl Backend for AgentBackend {
         self.reader_in_use()?.read_now().filter(|_| !self.agent.is_unsettled())
     }
 
-    async fn read_barrier(&self, wanted: Vec<Wanted>) -> Result<UnixMillis, Unavailable> {
+    async fn read_barrier(&self, mut wanted: Vec<Wanted>) -> Result<UnixMillis, Unavailable> {
         if let Some(reader) = &self.reader {
             let was_in_use = reader.is_in_use();
             self.fetched.set(Fetched::default());
@@ -71,6 +71,9 @@ impl Backend for AgentBackend {
                 None if was_in_use => return Ok(UnixMillis::default()),
                 None => {}
             }
+        }
+        if self.mover.is_some() {
+            wanted.truncate(MOVED_AT_ONCE_MAX);
         }
         let mut fetched = self.agent.fetch(wanted).await?;
         if let Some(mover) = &self.mover {
@@ -105,6 +108,11 @@ impl Backend for AgentBackend {
             Some(Ok(false)) => Err(Full),
             Some(Err(error)) => Ok(RoutedProposal::refused(error)),
         }
+    }
+
+    fn logs_reads(&self) -> bool {
+        // The log knows nothing of the items that are still on the old servers.
+        self.mover.is_none() && self.agent.logs_reads()
     }
 
     fn is_preparing(&self) -> bool {
@@ -158,3 +166,6 @@ impl Backend for AgentBackend {
         }
     }
 }
+
+/// The missing items of one fetch are moved side by side, within one timeout.
+const MOVED_AT_ONCE_MAX: usize = 256;

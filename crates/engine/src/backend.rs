@@ -68,6 +68,10 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// [`Backend::ready`] if there is none, and try again.
     fn propose(&self, command: &Command<'_>, since: Instant) -> Result<Self::Proposal, Full>;
 
+    /// Whether [`Backend::propose`] may take a [`Command::Read`]. While the proposal of one exists,
+    /// the backend puts this handle's commands into its [chain](Command::Chain).
+    fn logs_reads(&self) -> bool;
+
     /// Whether the last [`Full`] asks for [`Backend::ready`] at once, because earlier proposals
     /// are not its cause.
     fn is_preparing(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The body of one raft entry: its origin and its commands.
 //!
-//! # Format, versions 1 to 9
+//! # Format, versions 1 to 10
 //!
 //! Numbers are little-endian. The commands stand one after the other, without padding; nothing
 //! follows the last one.
@@ -46,7 +46,9 @@
 //!  17 Edit            key, len u32, then as in `edit::codec`
 //!  18 Rename          key, then the new key
 //!  19 FlushDatabase   database u8
-//! In version 9, Reserve can have a session reserve.
+//! In version 9, Reserve can have a session reserve. In version 10:
+//!  20 Read            len_max u32, is_use u8 (0 or 1), key
+//!  21 Chain           id u64, or 0 for none
 //!
 //! mode       0 Set, 1 Add, 2 Replace, 3 Append, 4 Prepend
 //! direction  0 Increment, 1 Decrement
@@ -66,7 +68,7 @@ pub(crate) use command::{
 pub(crate) use map::tagged;
 
 use crate::codec::{Cursor, Put};
-use crate::{BATCH_COMMANDS_MAX, Command, Origin, STATE_VERSION};
+use crate::{BATCH_COMMANDS_MAX, ChainId, Command, Origin, STATE_VERSION};
 
 /// Builds the body of one raft entry.
 ///
@@ -77,12 +79,14 @@ pub struct BatchBuilder {
     body: Vec<u8>,
     version: u8,
     command_count: u32,
+    /// The chain of the last command.
+    chain: Option<ChainId>,
 }
 
 impl BatchBuilder {
     /// Starts a batch without commands.
     pub fn new() -> Self {
-        Self { body: vec![0; HEADER_LEN], version: VERSION, command_count: 0 }
+        Self { body: vec![0; HEADER_LEN], version: VERSION, command_count: 0, chain: None }
     }
 
     /// Starts a batch after which the state may use `version`.
@@ -103,6 +107,15 @@ impl BatchBuilder {
         command::encode(command, &mut self.body);
         self.command_count += 1;
         position
+    }
+
+    /// As [`BatchBuilder::push`], for a command of `chain`. A change of chain takes a position too.
+    #[inline]
+    pub fn push_in(&mut self, chain: Option<ChainId>, command: &Command<'_>) -> usize {
+        if std::mem::replace(&mut self.chain, chain) != chain {
+            self.push(&Command::Chain(chain));
+        }
+        self.push(command)
     }
 
     /// The number of commands pushed so far.

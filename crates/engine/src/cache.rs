@@ -5,6 +5,7 @@ mod map;
 mod memory;
 mod meta;
 mod placement;
+mod read;
 mod removal;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use canary::Canary;
 use parking_lot::Mutex;
 
+use crate::chains::{BrokenChains, ChainId};
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
@@ -40,12 +42,15 @@ pub(crate) struct Cache {
     pub(crate) share: Option<Arc<Share>>,
     share_digest: u64,
     pub(crate) counters: Counters,
+    pub(crate) broken: BrokenChains,
     /// Whether the state version knows hashes.
     pub(crate) has_hashes: bool,
     /// The history of `store.shared`, which can be locked through this handle while `store` changes.
     pub(crate) removals: Arc<Mutex<Removals>>,
     /// The replica or agent that has sent the command.
     pub(crate) origin: u64,
+    /// The chain of the command.
+    chain: Option<ChainId>,
     /// Log position of the command that is being executed.
     position: LogPosition,
     /// The hash of the command's key.
@@ -102,6 +107,8 @@ impl Cache {
             share: None,
             share_digest: 0,
             counters: Counters::default(),
+            broken: BrokenChains::default(),
+            chain: None,
             has_hashes: false,
             position: LogPosition::default(),
             hash: 0,
@@ -114,6 +121,7 @@ impl Cache {
     /// Moves cluster time to the entry's stamp, executes a flush that is due, and reclaims a
     /// bounded number of dead items.
     pub(crate) fn advance(&mut self, index: LogIndex, stamped_at: UnixMillis, commands: u32) {
+        self.chain = None;
         let is_first = self.times.now == UnixMillis(0);
         self.times.now = self.times.now.max(stamped_at);
         if is_first {
@@ -139,7 +147,13 @@ impl Cache {
         let policy = &mut self.store.policy;
         self.order = if command.key().is_empty() { policy.clock() } else { policy.tick() }
             .unwrap_or(position);
-        if !self.serves(command) {
+        if let Some(chain) = self.chain
+            && !matches!(command, Command::Chain(_))
+            && self.broken.contains(chain)
+        {
+            return Outcome::Skipped { item_len: 0 };
+        }
+        if !self.serves(command) && !matches!(command, Command::Read { .. }) {
             return Outcome::Elsewhere;
         }
         match *command {
@@ -155,6 +169,11 @@ impl Cache {
             },
             Command::GetAndTouch { key, expiry } => self.get_and_touch(key, expiry),
             Command::MetaGet(ref get) => self.meta_get(get, position),
+            Command::Read { key, len_max, is_use } => self.read(key, len_max, is_use),
+            Command::Chain(chain) => {
+                self.chain = chain;
+                Outcome::Done
+            }
             Command::Edit { key, steps } => self.edit(key, steps),
             Command::Rename { key, to } => self.rename(key, to),
             Command::FlushDatabase(database) => {
@@ -222,6 +241,7 @@ impl Cache {
         let digest = self.share.as_ref().map_or(digest, |_| mix([digest, self.share_digest]));
         let policy = &self.store.policy;
         let digest = policy.clock().map_or(digest, |_| mix([digest, policy.digest()]));
+        let digest = self.broken.digest().map_or(digest, |broken| mix([digest, broken]));
         self.part.map_or(digest, |part| mix([digest, mix(part.words())]))
     }
 

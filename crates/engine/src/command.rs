@@ -2,7 +2,7 @@
 
 use operation::{Arithmetic, Database, Delete, Expiry, MetaGet, Store};
 
-use crate::{LogPosition, MapCommand, MapVersion, Part};
+use crate::{ChainId, LogPosition, MapCommand, MapVersion, Part};
 
 /// One replicated operation; borrows from the caller's buffer and is encoded straight into a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +29,19 @@ pub enum Command<'a> {
     },
     /// An `mg` that may change or create the item.
     MetaGet(MetaGet<'a>),
+    /// A read in the order of the log. The outcome is `Meta` or `NotFound`. It is `Skipped` if the
+    /// item is too long or stale, or if other clusters have keys too.
+    Read {
+        /// 1 to [`KEY_LEN_MAX`](crate::KEY_LEN_MAX) bytes.
+        key: &'a [u8],
+        /// The most bytes of key and value that the outcome may have.
+        len_max: u32,
+        /// Whether the read protects the item from eviction.
+        is_use: bool,
+    },
+    /// Puts the next commands of the batch into this chain, or into none. Once a `Read` of a chain
+    /// is skipped, so are its later commands.
+    Chain(Option<ChainId>),
     /// Runs steps on one item atomically. The outcome is a `Value` whose bytes are the answers, or
     /// else nothing has changed.
     Edit {
@@ -91,11 +104,13 @@ impl<'a> Command<'a> {
             | Self::Touch { key, .. }
             | Self::GetAndTouch { key, .. }
             | Self::MetaGet(MetaGet { key, .. })
+            | Self::Read { key, .. }
             | Self::Edit { key, .. }
             | Self::Rename { key, .. }
             | Self::Protect { key, .. } => key,
             Self::FlushAll { .. }
             | Self::FlushDatabase(_)
+            | Self::Chain(_)
             | Self::Configure(_)
             | Self::AssignKeys(_)
             | Self::LimitMemory { .. }
@@ -115,11 +130,13 @@ impl<'a> Command<'a> {
             | Self::Touch { key, .. }
             | Self::GetAndTouch { key, .. }
             | Self::MetaGet(MetaGet { key, .. })
+            | Self::Read { key, .. }
             | Self::Edit { key, .. }
             | Self::Rename { key, .. }
             | Self::Protect { key, .. } => *key = other,
             Self::FlushAll { .. }
             | Self::FlushDatabase(_)
+            | Self::Chain(_)
             | Self::Configure(_)
             | Self::AssignKeys(_)
             | Self::LimitMemory { .. }

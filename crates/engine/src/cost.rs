@@ -81,8 +81,11 @@ impl Command<'_> {
             Self::FlushDatabase(_) | Self::Map(MapCommand::FlushDatabase { .. }) => {
                 Cost { scans: true, ..FREE }
             }
+            // It names its own limit, and has a room of its own: `LOGGED_READS_LEN_MAX`.
+            Self::Read { .. } => FREE,
             // The work of these is their own length.
             Self::Store(_)
+            | Self::Chain(_)
             | Self::Delete(_)
             | Self::FlushAll { .. }
             | Self::Protect { .. }
@@ -105,6 +108,7 @@ impl Command<'_> {
             Self::Edit { steps: bytes, .. } | Self::Rename { to: bytes, .. } => bytes.len(),
             Self::Arithmetic(_)
             | Self::AssignKeys(_)
+            | Self::Chain(_)
             | Self::Configure(_)
             | Self::Delete(_)
             | Self::FlushAll { .. }
@@ -114,6 +118,7 @@ impl Command<'_> {
             | Self::Map(_)
             | Self::MetaGet(_)
             | Self::Protect { .. }
+            | Self::Read { .. }
             | Self::Reserve { .. }
             | Self::Tick
             | Self::Touch { .. } => 0,
@@ -165,12 +170,14 @@ impl StateMachine {
             }
             Command::Map(command) => self.cost_of_map(command),
             Command::Arithmetic(_)
+            | Command::Chain(_)
             | Command::Delete(_)
             | Command::Edit { .. }
             | Command::FlushAll { .. }
             | Command::GetAndTouch { .. }
             | Command::MetaGet(_)
             | Command::Protect { .. }
+            | Command::Read { .. }
             | Command::Rename { .. }
             | Command::Store(_)
             | Command::Tick

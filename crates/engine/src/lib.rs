@@ -30,7 +30,7 @@
 //!    original outcomes, or reports that the outcomes are forgotten.
 //! 8. *Bytes from elsewhere.* A corrupt body, snapshot or outcome is refused as a whole, without
 //!    a panic and without any change.
-//! 9. *Formats.* Data of versions 1 to 9 stays readable, and data that an older version can encode
+//! 9. *Formats.* Data of versions 1 to 10 stays readable, and data that an older version can encode
 //!    is written in that version's format; see [`BatchBuilder`] and [`Frozen`]. A version newer
 //!    than the state's is not written before all members can read it; see [`STATE_VERSION`].
 //! 10. *Readers.* A reader never sees an item that is dead at the later of its own time and
@@ -51,6 +51,7 @@ mod backend;
 mod batch;
 mod cache;
 mod canaries;
+mod chains;
 mod closed_slice;
 mod codec;
 mod command;
@@ -97,6 +98,7 @@ pub use backend::Backend;
 pub use batch::{BatchBuilder, BatchHeader, CorruptBatch, command_at, commands_of};
 #[doc(hidden)]
 pub use canaries::assumed_outcomes;
+pub use chains::{ChainId, LOGGED_READS_LEN_MAX};
 pub use closed_slice::ClosedSlice;
 pub use command::{Command, Flush, Settings};
 pub use cost::{Cost, EVICTION_COST};
@@ -129,7 +131,8 @@ pub use unavailable::{Full, Unavailable};
 pub use uses::{Use, Wake};
 pub use version::{
     STATE_VERSION, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS, STATE_VERSION_OF_FLOORS,
-    STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS,
+    STATE_VERSION_OF_MAPS, STATE_VERSION_OF_READS, STATE_VERSION_OF_RESERVES,
+    STATE_VERSION_OF_SESSIONS,
 };
 
 /// The most commands one batch may carry: a position takes the low 12 bits of a [`CasUnique`].

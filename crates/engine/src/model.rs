@@ -13,9 +13,9 @@ use crate::eviction::{Policy, Segment, Writer};
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
 use crate::{
-    Arithmetic, CasUnique, Cause, Command, Direction, Expiry, Initial, Item, Origin, Outcome, Part,
-    Removal, Reserves, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_RESERVES, Settings, Store,
-    StoreMode, number,
+    Arithmetic, CasUnique, Cause, ChainId, Command, Direction, Expiry, Initial, Item, Origin,
+    Outcome, Part, Removal, Reserves, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_RESERVES, Settings,
+    Store, StoreMode, number,
 };
 
 mod eviction;
@@ -45,6 +45,9 @@ pub(crate) struct Model {
     /// The senders of the command, and of the pending flush.
     sender: u64,
     flusher: u64,
+    /// The chain of the command, and all that have broken.
+    chain: Option<ChainId>,
+    broken: Vec<ChainId>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -89,7 +92,7 @@ impl Model {
         let before = self.now;
         self.now = self.now.max(stamp);
         let now = self.now;
-        self.sender = origin.node;
+        (self.sender, self.chain) = (origin.node, None);
         self.remove_dead();
         if self.flush_at.is_some_and(|at| at <= now) {
             self.flush_at = None;
@@ -139,6 +142,9 @@ impl Model {
     fn execute(&mut self, command: &Command<'_>, at: u64) -> Outcome {
         let order = if command.key().is_empty() { self.policy.clock() } else { self.policy.tick() };
         self.at = order.map_or(at, |order| order.0);
+        if let Some(skipped) = self.follow_chain(command) {
+            return skipped;
+        }
         let is_elsewhere = |part: Part| Part::number_of(command.key(), part.count) != part.number;
         if !command.key().is_empty() && self.part.is_some_and(is_elsewhere) {
             return Outcome::Elsewhere;
@@ -151,6 +157,7 @@ impl Model {
             }
             Command::Arithmetic(ref arithmetic) => self.arithmetic(arithmetic, at),
             Command::MetaGet(ref get) => self.meta_get(get, at),
+            Command::Read { key, len_max, is_use } => self.read(key, len_max, is_use),
             Command::Touch { key, expiry } => match self.touch(key, expiry) {
                 None => Outcome::NotFound,
                 Some(item) => Outcome::Touched { flags: item.flags, cas: item.cas },
@@ -199,7 +206,7 @@ impl Model {
             }
             // The model is one cluster without a map.
             Command::Map(_) => Outcome::NotStored,
-            Command::Tick => Outcome::Done,
+            Command::Chain(_) | Command::Tick => Outcome::Done,
         }
     }
 

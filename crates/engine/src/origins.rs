@@ -7,7 +7,7 @@ use canary::Canary;
 
 use crate::batch::BatchHeader;
 use crate::outcome::mix;
-use crate::{Origin, Outcomes, UnixMillis};
+use crate::{LOGGED_READS_LEN_MAX, Origin, Outcomes, STATE_VERSION_OF_READS, UnixMillis};
 
 /// The origins that were recently active.
 #[derive(Debug, Default)]
@@ -85,15 +85,22 @@ impl Origins {
         known.map_or(Admission::Forgotten, |outcomes| Admission::Known(Arc::clone(outcomes)))
     }
 
-    /// Keeps the outcomes of a batch that [`Origins::admit`] called fresh.
-    pub(crate) fn record(&mut self, origin: Origin, outcomes: Arc<Outcomes>, now: UnixMillis) {
+    /// Keeps the outcomes of a batch that [`Origins::admit`] called fresh, in a state of `version`.
+    pub(crate) fn record(
+        &mut self,
+        origin: Origin,
+        outcomes: Arc<Outcomes>,
+        now: UnixMillis,
+        version: u8,
+    ) {
         self.table.entry(origin).or_insert_with(|| {
             let fresh = OriginState { last_active: now, ..OriginState::default() };
             self.changed = true;
             self.digest = self.digest.wrapping_add(fresh.digest(origin));
             fresh
         });
-        self.change(origin, |state| state.push(outcomes));
+        let of_reads = if version < STATE_VERSION_OF_READS { 0 } else { LOGGED_READS_LEN_MAX };
+        self.change(origin, |state| state.push(outcomes, KEPT_BYTES_MAX + of_reads as u64));
     }
 
     /// Inserts a restored origin. Returns false if the origin exists already.
@@ -160,11 +167,11 @@ impl OriginState {
         true
     }
 
-    fn push(&mut self, outcomes: Arc<Outcomes>) {
+    fn push(&mut self, outcomes: Arc<Outcomes>, bytes_max: u64) {
         self.last_seq = outcomes.seq();
         self.keep(outcomes);
         while ORIGIN_WINDOW_MAX < self.kept.len()
-            || (1 < self.kept.len() && KEPT_BYTES_MAX < self.kept_bytes)
+            || (1 < self.kept.len() && bytes_max < self.kept_bytes)
         {
             self.pop();
         }
@@ -208,7 +215,8 @@ impl OriginState {
 /// `Forgotten`. Refusing new batches instead would block the origin for ever.
 const ORIGIN_WINDOW_MAX: usize = 256;
 
-/// The limit on item bytes in the kept outcomes of one origin. The newest batch is always kept.
+/// The limit on item bytes in the kept outcomes of one origin, beside those of logged reads. The
+/// newest batch is always kept.
 const KEPT_BYTES_MAX: u64 = 16 << 20;
 
 /// An origin that is idle for this long is forgotten.

@@ -21,11 +21,12 @@
 //!  12 Meta         marks u8, won u8 (0 or 1), before u64, now u64, then as Value
 //!  13 StoredLen    cas u64, value_len u32
 //!  14 Elsewhere
+//!  15 Skipped      item_len u32
 //! ```
 //!
 //! A deadline of `2^64 - 1` means that the item never expires. Marks: 1 stale, 2 token sent, 4
 //! base64. Only meta commands, which came with version 2 of the batch, have 12 and 13 for outcomes;
-//! 14 came with version 3.
+//! 14 came with version 3, and 15 with version 10.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::codec::{Cursor, Put};
 use crate::item::{Data, Deadline, Marks};
-use crate::{BATCH_COMMANDS_MAX, CasUnique, Item, KEY_LEN_MAX, UnixMillis};
+use crate::{BATCH_COMMANDS_MAX, CasUnique, Item, KEY_LEN_MAX, STATE_VERSION_OF_READS, UnixMillis};
 
 /// The result of one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +83,11 @@ pub enum Outcome {
         cas: CasUnique,
         /// The length of the item's whole value after the command, in bytes.
         value_len: u32,
+    },
+    /// Nothing was done: see [`Command::Read`](crate::Command::Read).
+    Skipped {
+        /// The bytes of the item's key and value if the item is the cause, or else 0.
+        item_len: u32,
     },
 }
 
@@ -210,6 +216,7 @@ impl Outcome {
                 output.put_u64(cas.0);
             }
             Self::Meta(meta) => meta.encode(output),
+            Self::Skipped { item_len } => output.put_u32(*item_len),
             Self::StoredLen { cas, value_len } => {
                 output.put_u64(cas.0);
                 output.put_u32(*value_len);
@@ -243,6 +250,7 @@ impl Outcome {
             12 => Self::Meta(MetaOutcome::decode(cursor)?),
             13 => Self::StoredLen { cas: CasUnique(cursor.u64()?), value_len: cursor.u32()? },
             14 => Self::Elsewhere,
+            15 => Self::Skipped { item_len: cursor.u32()? },
             _ => return None,
         })
     }
@@ -264,6 +272,7 @@ impl Outcome {
             Self::Meta(_) => 12,
             Self::StoredLen { .. } => 13,
             Self::Elsewhere => 14,
+            Self::Skipped { .. } => 15,
         }
     }
 
@@ -275,6 +284,7 @@ impl Outcome {
             Self::Touched { flags, cas } => [tag, u64::from(*flags), cas.0],
             Self::Value(item) => [tag, item.data.content_hash(), item_rest(item)],
             Self::Meta(meta) => [tag, meta.hash(), 0],
+            Self::Skipped { item_len } => [tag, u64::from(*item_len), 0],
             Self::StoredLen { cas, value_len } => [tag, cas.0, u64::from(*value_len)],
             Self::Number { value, cas } => [tag, *value, cas.0],
             Self::NotStored
@@ -292,6 +302,7 @@ impl Outcome {
     /// The first batch version whose commands can have this outcome.
     pub(crate) fn version(&self) -> u16 {
         match self {
+            Self::Skipped { .. } => STATE_VERSION_OF_READS.into(),
             Self::Elsewhere => 3,
             Self::Meta(_) | Self::StoredLen { .. } => 2,
             Self::Stored(_)

@@ -90,7 +90,7 @@ impl StateMachine {
                 let commands = commands.iter().zip(positions);
                 let outcomes = commands.map(|((hash, it), at)| self.cache.execute(it, *hash, at));
                 let outcomes = Arc::new(Outcomes::new(batch.header.seq, outcomes.collect()));
-                self.origins.record(batch.header.origin, Arc::clone(&outcomes), now);
+                self.origins.record(batch.header.origin, Arc::clone(&outcomes), now, self.version);
                 Applied::Outcomes(outcomes)
             }
         };

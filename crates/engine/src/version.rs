@@ -9,7 +9,7 @@
 //! `version_of`. Until the upgrade is finished, clients that send it get `Unavailable::TooNew`.
 
 /// The newest state version that this program reads.
-pub const STATE_VERSION: u8 = if cfg!(newer) { 10 } else { 9 };
+pub const STATE_VERSION: u8 = if cfg!(newer) { 11 } else { 10 };
 
 /// The state version of the first release, which every cluster may use.
 pub const STATE_VERSION_FIRST: u8 = 3;
@@ -30,6 +30,9 @@ pub const STATE_VERSION_OF_EDITS: u8 = 8;
 
 /// The first state version with the session reserve, for the keys of `reserves::session_keys`.
 pub const STATE_VERSION_OF_SESSIONS: u8 = 9;
+
+/// The first state version with logged reads and their chains.
+pub const STATE_VERSION_OF_READS: u8 = 10;
 
 #[cfg(test)]
 mod tests {

@@ -45,6 +45,19 @@ impl InputBuffer {
         here
     }
 
+    /// Puts `bytes` in front of the filled bytes.
+    pub(crate) fn prepend(&mut self, mut bytes: Vec<u8>) {
+        if let Some(start) = self.start.checked_sub(bytes.len())
+            && let Some(consumed) = self.bytes.get_mut(start..self.start)
+        {
+            consumed.copy_from_slice(&bytes);
+            self.start = start;
+            return;
+        }
+        bytes.extend_from_slice(self.filled());
+        *self = Self { start: 0, end: bytes.len(), bytes };
+    }
+
     /// Room for the next read: never empty, so that a read of 0 bytes means end of stream.
     ///
     /// `want` is the total length that the current request needs. The buffer grows towards `want`

@@ -69,7 +69,16 @@ pub(crate) async fn serve<B: Backend>(
     loop {
         let need = connection.step();
         match need {
-            Need::AllAnswers | Need::AnAnswer | Need::Flush => connection.wait(need).await?,
+            Need::AllAnswers | Need::AnAnswer | Need::Company | Need::Flush => {
+                connection.wait(need).await?
+            }
+            // The requests of a chain may still have to be repeated.
+            Need::Input
+                if connection.session.has_chain()
+                    && (connection.hands_over || connection.is_ending()) =>
+            {
+                connection.wait(Need::AnAnswer).await?;
+            }
             Need::Input if connection.may_hand_over() => {
                 connection.wait(Need::Close).await?;
                 return Ok(End::HandedOver(connection.session.client_state()));
@@ -154,6 +163,11 @@ struct Connection<'a, 's, B: Backend> {
     read_at_ms: u64,
     /// When the oldest unanswered request began.
     turn: Option<Instant>,
+    /// The unanswered requests of the turn, once all of them are in flight. Later ones do not
+    /// prolong it, because a shared connection is never idle.
+    turn_owed: Option<usize>,
+    /// The bytes of input that the session has seen, and left for later.
+    seen_len: usize,
     context: IoThreadState,
     /// The record that `stats conns` shows.
     entry: Arc<SocketRecord>,
@@ -212,6 +226,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             moved_len: 0,
             read_at_ms: 0,
             turn: None,
+            turn_owed: None,
+            seen_len: 0,
             context,
             entry,
         }
@@ -241,19 +257,24 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         self.mark_old_requests();
         self.session.deadlines.begin_execution(began);
         let need = self.session.step(&mut self.input);
+        self.seen_len = self.input.len();
         if !matches!(need, Need::Memory(_)) {
             self.short_since = None;
         }
         // A read may reveal its failure only after a pause for the client or for other connections.
-        if !matches!(need, Need::Flush | Need::Memory(_) | Need::Yield) {
+        if !matches!(need, Need::Flush | Need::Memory(_) | Need::Yield)
+            && !self.session.has_waited_before(began)
+        {
             self.session.deadlines.begin_wait(began);
         }
         if self.input.len() != before_len {
             self.entry.asked();
         }
         // A request that waits for the cluster or for memory is still in the input.
-        let is_held_up =
-            matches!(need, Need::AllAnswers | Need::Barrier | Need::Memory(_) | Need::Room);
+        let is_held_up = matches!(
+            need,
+            Need::AllAnswers | Need::Barrier | Need::Company | Need::Memory(_) | Need::Room
+        );
         if is_held_up || self.input.len() != before_len {
             self.turn.get_or_insert(began);
         }
@@ -262,6 +283,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
 
     /// Counts how long the client has waited, now that it has all replies.
     fn end_turn(&mut self) {
+        self.turn_owed = None;
         let Some(began) = self.turn.take() else { return };
         let waits = self.context.counters.waits.get(self.session.awaited as usize);
         waits.into_iter().for_each(|waits| waits.add(began.elapsed()));
@@ -295,6 +317,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             Need::AllAnswers
             | Need::AnAnswer
             | Need::Close
+            | Need::Company
             | Need::Flush
             | Need::Input
             | Need::Memory(_)
@@ -335,6 +358,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             | Need::AnAnswer
             | Need::Barrier
             | Need::Certs
+            | Need::Company
             | Need::Memory(_)
             | Need::Page
             | Need::Room
@@ -397,8 +421,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         let held = self.held();
         let keeps_values = self.session.output.keep_values();
         // A client that backpressure holds up has not stalled.
-        let is_held_up =
-            matches!(need, Need::AllAnswers | Need::AnAnswer) && self.session.output.len() == 0;
+        let is_held_up = matches!(need, Need::AllAnswers | Need::AnAnswer | Need::Company)
+            && self.session.output.len() == 0;
         let account = &mut self.session.output.account;
         account.settle(held);
         if is_held_up || !account.is_waiting() && !account.is_large() && !keeps_values {
@@ -480,7 +504,16 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         if need == Need::Input && self.may_hand_over() {
             return Poll::Ready(Ok(()));
         }
-        let answered = self.session.poll_answers(cx);
+        let (owed, input_len) = (self.session.owed_count(), self.input.len());
+        let answered = self.session.poll_answers(cx, &mut self.input);
+        if self.input.len() != input_len {
+            // A broken chain has put its requests back.
+            self.turn_owed = None;
+            return Poll::Ready(Ok(()));
+        }
+        let is_turn_sent = need == Need::Input && self.turn.is_some();
+        let turn_owed = self.turn_owed.or(is_turn_sent.then_some(owed));
+        self.turn_owed = turn_owed.map(|it| it.saturating_sub(owed - self.session.owed_count()));
         // The backlog is read before its errors are sent, because the client may react to them with
         // a new request, which would pass for a part of the backlog.
         if need == Need::Input
@@ -495,12 +528,16 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         if !flushed && (need != Need::Input || self.session.output.must_be_read()) {
             self.poll_jam(cx);
         }
-        if need == Need::Input && flushed && !self.session.owes_answers() {
+        if matches!(need, Need::Company | Need::Input) && flushed && self.turn_owed == Some(0) {
             self.end_turn();
         }
         let met = match need {
             Need::AnAnswer => answered,
             Need::AllAnswers => !self.session.owes_answers(),
+            Need::Company => {
+                self.read_ahead(cx);
+                !self.session.owes_answers() || self.seen_len != self.input.len()
+            }
             Need::Close => !self.session.owes_answers() && flushed,
             Need::Input if self.is_ending() => true,
             Need::Input if self.session.output.must_be_read() => false,

@@ -106,6 +106,11 @@ impl Deadlines {
         self.waits_since = now;
     }
 
+    /// Whether the wait that began at `since`, or begins now, is too short to count against a budget.
+    pub(crate) fn is_recent(&self, since: &mut Option<Instant>) -> bool {
+        self.executes_since <= *since.get_or_insert(self.executes_since) + self.budget / STEP_COUNT
+    }
+
     /// Makes all waits of the request at the front share one budget, until `end_steps`.
     pub(crate) fn begin_steps(&mut self) {
         self.steps_since.get_or_insert_with(Instant::now);

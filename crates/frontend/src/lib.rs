@@ -24,13 +24,14 @@
 //!
 //! 1. *Order.* Replies of a connection leave in the order of its requests.
 //! 2. *Own writes.* A read is executed after all earlier writes of its connection have been
-//!    applied, including writes with `noreply`.
+//!    applied, including writes with `noreply`, and before all later ones.
 //! 3. *No false miss.* A read is looked up only under a lease or behind a read barrier that began
-//!    after the request had arrived; else it is answered with an error.
+//!    after the request had arrived, or in the log; else it is answered with an error.
 //! 4. *Whole replies.* An error never stands inside a value. It follows values only in a reply that
 //!    is too long to hold back, where it takes the place of `END`.
 //! 5. *Bounds.* A connection holds one request of at most [`protocol::Limits::item_len_max`] bytes,
-//!    256 KiB of replies plus one reply, and 1024 writes in flight. A partial request takes at most
+//!    256 KiB of replies plus one reply, and 1024 requests in flight, which reserve up to 2 MiB if
+//!    logged reads are among them. A partial request takes at most
 //!    four times the bytes received, and an idle connection has no buffer. Memory beyond 32 KiB per
 //!    connection comes from one budget, [`FrontendConfig::buffers_len_max`]. An unsent value counts
 //!    in full until its last byte is sent, and once for all clients that wait for it. When the

@@ -1,4 +1,4 @@
-//! Writes that have been proposed and not yet answered, in request order.
+//! Requests that have been proposed and not yet answered, in request order.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -16,6 +16,7 @@ use crate::output::{COPY_LEN_MAX, NO_ROOM, OUTPUT_LEN_MAX, Output};
 use crate::state::ServerState;
 use crate::watch::WatchedStore;
 
+pub(crate) mod chain;
 pub(crate) mod edit;
 pub(crate) mod meta;
 
@@ -23,6 +24,8 @@ pub(crate) mod meta;
 #[derive(Debug)]
 pub(crate) struct Pending<P> {
     queue: VecDeque<(P, PendingReply)>,
+    /// The requests behind `queue`.
+    pub(crate) chain: Option<Box<chain::Chain<P>>>,
     /// Items that a `gat` has read so far, for keys whose proposals are no longer queued.
     touched: Vec<(Item, Option<ValueCharge>)>,
     /// Why the `gat` under way cannot be answered with items.
@@ -158,6 +161,8 @@ impl Kind {
             | Command::AssignKeys(_)
             | Command::LimitMemory { .. }
             | Command::MetaGet(_)
+            | Command::Read { .. }
+            | Command::Chain(_)
             | Command::Map(_)
             | Command::Protect { .. }
             | Command::Reserve { .. }
@@ -170,6 +175,7 @@ impl<P> Default for Pending<P> {
     fn default() -> Self {
         Self {
             queue: VecDeque::new(),
+            chain: None,
             touched: Vec::new(),
             touch_error: None,
             touched_len: 0,
@@ -186,12 +192,21 @@ where
     P: Future<Output = Result<Outcome, Unavailable>> + Unpin,
 {
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && self.chain.is_none()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.queue.len() + self.chain.as_ref().map_or(0, |chain| chain.len())
+    }
+
+    /// The chain, if all requests before it are answered.
+    pub(crate) fn chain_at_front(&mut self) -> Option<&mut chain::Chain<P>> {
+        self.chain.as_deref_mut().filter(|_| self.queue.is_empty())
     }
 
     /// True while no further write may be proposed.
     pub(crate) fn is_full(&self) -> bool {
-        PENDING_COUNT_MAX <= self.queue.len()
+        PENDING_COUNT_MAX <= self.len()
     }
 
     pub(crate) fn take_failure(&mut self) -> Option<Unavailable> {
@@ -205,6 +220,21 @@ where
 
     pub(crate) fn push(&mut self, proposal: P, answer: PendingReply) {
         self.queue.push_back((proposal, answer));
+    }
+
+    /// Undoes the last [`Pending::push`].
+    pub(crate) fn pop_last(&mut self) -> Option<(P, PendingReply)> {
+        self.queue.pop_back()
+    }
+
+    /// Keeps the error of `result` for [`Pending::take_failure`], and names its cause.
+    #[inline]
+    pub(crate) fn note(
+        &mut self,
+        result: Result<Outcome, Unavailable>,
+        backend: &impl Backend,
+    ) -> Result<Outcome, Unavailable> {
+        result.map_err(|error| *self.failure.insert(cause_of(error, backend)))
     }
 
     /// Answers the requests whose outcomes have arrived, in order. If there is none, returns
@@ -223,8 +253,7 @@ where
         while let Some((proposal, _)) = self.queue.front_mut() {
             let Poll::Ready(result) = Pin::new(proposal).poll(cx) else { break };
             let Some((_, answer)) = self.queue.pop_front() else { break };
-            let result = result.map_err(|error| cause_of(error, backend));
-            self.failure = result.as_ref().err().copied().or(self.failure);
+            let result = self.note(result, backend);
             self.answer(answer, result, output, counters);
             answered = true;
         }
@@ -256,6 +285,8 @@ where
     ) {
         let result = match result {
             Ok(Outcome::Elsewhere) => Err(Unavailable::Elsewhere),
+            // A request of its chain has timed out, so it cannot be repeated.
+            Ok(Outcome::Skipped { .. }) => Err(Unavailable::Timeout),
             result => result,
         };
         match (answer, result) {
@@ -424,7 +455,11 @@ fn write_reply(reply_to: ReplyTo, outcome: Outcome, output: &mut Output) {
         Outcome::TooLarge => reply_to.error(ProtocolError::TooLarge, output.bytes()),
         Outcome::OutOfMemory => reply_to.out_of_memory(output.bytes()),
         Outcome::Done => reply_to.done(output.bytes()),
-        Outcome::Elsewhere | Outcome::Value(_) | Outcome::Meta(_) | Outcome::StoredLen { .. } => {
+        Outcome::Elsewhere
+        | Outcome::Skipped { .. }
+        | Outcome::Value(_)
+        | Outcome::Meta(_)
+        | Outcome::StoredLen { .. } => {
             reply_to.uncertain("unexpected outcome", output.bytes());
         }
     }

@@ -9,8 +9,8 @@ use engine::{
     Lookup, Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
 };
 use protocol::{
-    Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, RespError, RespName,
-    StatsTopic, decode_key,
+    Admin, Keys, Limits, Parsed, Parser, ProtocolError, Refusal, ReplyTo, Request, RespError,
+    RespName, StatsTopic, decode_key,
 };
 
 use crate::buffer::InputBuffer;
@@ -33,6 +33,7 @@ mod auth;
 mod dump;
 mod keys;
 pub(crate) mod log;
+mod logged;
 mod meta;
 mod resp;
 mod watching;
@@ -43,8 +44,8 @@ mod watching;
 /// waits, and calls `step` again. Replies collect in [`Session::output`].
 ///
 /// Writes overlap: they are proposed as they come, up to a limit, and answered in order as their
-/// outcomes arrive. Everything else waits for the writes before it. So a client reads its own
-/// writes, `noreply` ones too, and replies never change places.
+/// outcomes arrive. Reads of one key may join them (`logged`). Everything else waits for the writes
+/// before it. So a client reads its own writes, `noreply` ones too, and replies never change places.
 pub(crate) struct Session<B: Backend> {
     /// Shared with the connection, which reads ahead while it waits for the backend.
     backend: Arc<B>,
@@ -58,6 +59,11 @@ pub(crate) struct Session<B: Backend> {
     pub(crate) skip: usize,
     /// Bytes at the front of the input that may have waited there while the process stood still.
     pub(crate) old_len: usize,
+    /// The number of standstills that `old_len` accounts for.
+    pub(crate) standstills: u64,
+    /// Bytes at the front of the input that a broken chain has put back.
+    repeated_len: usize,
+    logging: logged::Logging,
     /// The result of the last wait, until the request that waited uses it.
     passed: Option<WaitResult>,
     /// Bytes of the input to which the result in `passed` applies.
@@ -108,6 +114,8 @@ pub(crate) enum Need {
     Certs,
     /// A read barrier; ends with [`WaitResult::Barrier`].
     Barrier,
+    /// As `AllAnswers`, or more input, which may have a write for a read to go with.
+    Company,
     /// The end: all requests are executed. Close after the replies to pending writes.
     Close,
     /// The client's reading of the buffered replies.
@@ -210,6 +218,9 @@ impl<B: Backend> Session<B> {
             pending: Pending::default(),
             skip: 0,
             old_len: 0,
+            standstills: 0,
+            repeated_len: 0,
+            logging: logged::Logging::default(),
             passed: None,
             covers: 0,
             partial: PartialRequest::None,
@@ -253,11 +264,29 @@ impl<B: Backend> Session<B> {
         !self.pending.is_empty()
     }
 
-    /// Answers writes whose outcomes have arrived; returns whether there were any. If not, the
-    /// task is woken when there is one.
-    pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
-        let answered =
-            self.pending.poll(cx, &*self.backend, &mut self.output, &self.context.counters);
+    /// The number of requests in flight.
+    pub(crate) fn owed_count(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Answers requests whose outcomes have arrived; returns whether there were any. If not, the
+    /// task is woken when there is one. Requests that are to be repeated go back into `input`.
+    pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>, input: &mut InputBuffer) -> bool {
+        if self.pending.is_empty() {
+            return false;
+        }
+        let mut answered = false;
+        loop {
+            answered |=
+                self.pending.poll(cx, &*self.backend, &mut self.output, &self.context.counters);
+            if !self.has_chain() || !self.poll_chain(cx, input) {
+                break;
+            }
+            answered = true;
+        }
+        if self.pending.is_empty() {
+            self.logging.note_drained();
+        }
         if let Some(error) = self.pending.take_failure() {
             self.deadlines.charge(error);
             for (name, error) in std::mem::take(&mut self.pending.failed_edits) {
@@ -290,6 +319,7 @@ impl<B: Backend> Session<B> {
 
     /// Executes requests from the front of `input` until something has to be waited for.
     pub(crate) fn step(&mut self, input: &mut InputBuffer) -> Need {
+        self.logging.follows_write = false;
         loop {
             let skipped = input.consume(self.skip);
             self.skip -= skipped;
@@ -306,7 +336,7 @@ impl<B: Backend> Session<B> {
                 return Need::Watch;
             }
             self.deadlines.advance(input.len());
-            if self.must_log {
+            if self.must_log && self.repeated_len == 0 {
                 self.log_request(input.filled());
             }
             match self.front(input.filled()) {
@@ -315,6 +345,7 @@ impl<B: Backend> Session<B> {
                     self.skip = consumed - here;
                     self.covers = self.covers.saturating_sub(here);
                     self.old_len = self.old_len.saturating_sub(here);
+                    self.repeated_len = self.repeated_len.saturating_sub(here);
                     self.turn_count += 1;
                     self.must_log = self.logs_requests;
                 }
@@ -366,30 +397,37 @@ impl<B: Backend> Session<B> {
         }
         match self.parser.parse(input, &self.limits) {
             Ok(None) => Err(Need::Input),
-            Ok(Some(parsed)) => {
-                let (reply_to, len) = (parsed.reply_to, parsed.consumed);
-                if let ReplyTo::Resp(reply) = reply_to {
-                    let bytes = || input.get(..len).unwrap_or_default();
-                    if self.transaction.is_some() && parsed.request != Request::Admin(Admin::Quit) {
-                        return self.transact(&parsed.request, reply, bytes()).map(|()| len);
-                    }
-                    if let Request::Resp(request) = parsed.request {
-                        self.awaited = RequestKind::of(&parsed.request);
-                        return self.execute_resp(request, reply, bytes()).map(|()| len);
-                    }
-                }
-                if !matches!(reply_to, ReplyTo::Meta(_))
-                    || parsed.request == Request::Admin(Admin::MetaNoop)
-                {
-                    return self.execute(parsed.request, reply_to, len).map(|()| len);
-                }
-                let mut buffer = [0; KEY_LEN_MAX];
-                self.execute(parsed.request.with_decoded_key(&mut buffer), reply_to, len)?;
-                self.context.counters.cmd_meta.add(1);
-                Ok(len)
-            }
+            Ok(Some(parsed)) if self.pending.is_empty() => self.dispatch(parsed, input),
+            Ok(Some(parsed)) => self.overlap(parsed, input),
             Err(refusal) => self.refuse(refusal, input).map(|()| refusal.consumed),
         }
+    }
+
+    /// Executes the request at the front of `input` in its protocol's way, and returns its length.
+    #[inline]
+    fn dispatch(&mut self, parsed: Parsed<'_>, input: &[u8]) -> Result<usize, Need> {
+        let (reply_to, len) = (parsed.reply_to, parsed.consumed);
+        if let ReplyTo::Resp(reply) = reply_to {
+            let bytes = || input.get(..len).unwrap_or_default();
+            if self.transaction.is_some() && parsed.request != Request::Admin(Admin::Quit) {
+                return self.transact(&parsed.request, reply, bytes()).map(|()| len);
+            }
+            if let Request::Resp(request) = parsed.request {
+                self.awaited = RequestKind::of(&parsed.request);
+                return self.execute_resp(request, reply, bytes()).map(|()| len);
+            }
+        }
+        if !matches!(reply_to, ReplyTo::Meta(_))
+            || parsed.request == Request::Admin(Admin::MetaNoop)
+        {
+            return self.execute(parsed.request, reply_to, len).map(|()| len);
+        }
+        let mut buffer = [0; KEY_LEN_MAX];
+        // A logged read is counted with its answer, and a write when it is first proposed.
+        let is_new = self.repeated_len == 0 || matches!(parsed.request, Request::MetaGet { .. });
+        self.execute(parsed.request.with_decoded_key(&mut buffer), reply_to, len)?;
+        self.context.counters.cmd_meta.add(is_new.into());
+        Ok(len)
     }
 
     fn execute(
@@ -471,6 +509,9 @@ impl<B: Backend> Session<B> {
 
     fn refuse(&mut self, refusal: Refusal<'_>, input: &[u8]) -> Result<(), Need> {
         let Refusal { error, reply_to, close, delete, base64, .. } = refusal;
+        if self.has_chain() {
+            return Err(Need::AllAnswers);
+        }
         if let Some(key) = delete {
             let mut buffer = [0; KEY_LEN_MAX];
             let key = decode_key(key, base64, &mut buffer);
@@ -512,8 +553,16 @@ impl<B: Backend> Session<B> {
             let watched = self.watched(&command);
             self.propose(&command, reply_to, || answer().watched(watched))?;
         }
+        self.count_write(kind, key);
+        Ok(())
+    }
+
+    /// Counts the write at the front, unless it is repeated.
+    #[inline]
+    fn count_write(&self, kind: Kind, key: &[u8]) {
         let counters = &self.context.counters;
         match kind {
+            _ if self.repeated_len != 0 => {}
             Kind::Cas | Kind::Store | Kind::Swap => {
                 counters.cmd_set.add(1);
                 self.count_prefix(key, PrefixEvent::Set);
@@ -523,7 +572,6 @@ impl<B: Backend> Session<B> {
             Kind::Persist | Kind::Touch => counters.cmd_touch.add(1),
             Kind::Decrement | Kind::Increment | Kind::Other => {}
         }
-        Ok(())
     }
 
     /// Whether a change of `key` may be answered with "not found" without a log entry, because a
@@ -554,16 +602,12 @@ impl<B: Backend> Session<B> {
         since: Instant,
         answer: impl FnOnce() -> PendingReply,
     ) -> Result<(), Need> {
-        let proposed = if self.database == Database::FIRST {
-            self.backend.propose(command, since)
-        } else {
-            self.backend.propose(&command.with_key(&self.database.join(command.key())), since)
-        };
-        match proposed {
+        match self.hand_to_backend(command, since) {
             Ok(proposal) => {
                 // This replica may learn a write's outcome before it applies the write, so a
                 // barrier from before the write does not cover a later read.
                 self.passed = None;
+                self.logging.follows_write = true;
                 self.pending.push(proposal, answer());
                 if let Some(flush) = command.flush() {
                     self.log_flush(flush);
@@ -573,6 +617,14 @@ impl<B: Backend> Session<B> {
             Err(Full) if self.pending.is_empty() || self.backend.is_preparing() => Err(Need::Room),
             Err(Full) => Err(Need::AnAnswer),
         }
+    }
+
+    #[inline]
+    fn hand_to_backend(&self, command: &Command<'_>, since: Instant) -> Result<B::Proposal, Full> {
+        if self.database == Database::FIRST {
+            return self.backend.propose(command, since);
+        }
+        self.backend.propose(&command.with_key(&self.database.join(command.key())), since)
     }
 
     /// The start of the budget of the write at the front, or the error for a write that is too
@@ -688,6 +740,8 @@ fn needs_existing_item(command: &Command<'_>) -> bool {
         | Command::AssignKeys(_)
         | Command::LimitMemory { .. }
         | Command::MetaGet(_)
+        | Command::Read { .. }
+        | Command::Chain(_)
         | Command::Map(_)
         | Command::Protect { .. }
         | Command::Reserve { .. }

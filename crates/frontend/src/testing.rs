@@ -9,13 +9,14 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
 use engine::{
-    Applied, Backend, BatchBuilder, Command, EngineStats, Full, Listed, Listing, LogIndex, Lookup,
-    Origin, Outcome, Page, Reader, Scope, Settings, StateMachine, Unavailable, UnixMillis, Wanted,
+    Applied, Backend, BatchBuilder, ChainId, Command, EngineStats, Full, Listed, Listing, LogIndex,
+    Lookup, Origin, Outcome, Page, Reader, Scope, Settings, StateMachine, Unavailable, UnixMillis,
+    Wanted,
 };
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -25,8 +26,17 @@ use crate::{Address, FrontendConfig, ListenError, Listener, Server};
 type Sender = oneshot::Sender<Result<Outcome, Unavailable>>;
 
 /// One node, holding its own state machine. A clone is another handle to the same node.
-#[derive(Debug, Clone)]
-pub struct OneNode(Arc<Node>);
+#[derive(Debug)]
+pub struct OneNode(Arc<Node>, OpenChain);
+
+/// A handle's chain, which the proposals of its reads keep open.
+type OpenChain = Mutex<Weak<ChainId>>;
+
+impl Clone for OneNode {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0), OpenChain::default())
+    }
+}
 
 #[derive(Debug)]
 struct Node {
@@ -34,6 +44,7 @@ struct Node {
     log: Mutex<Log>,
     now: AtomicU64,
     lease: AtomicBool,
+    logs_reads: AtomicBool,
     accepting: AtomicBool,
     barriers_held: AtomicBool,
     barriers_time_out: AtomicBool,
@@ -66,19 +77,23 @@ impl OneNode {
         };
         // The start is far in the past, so that tests can set a slow clock.
         let start = UnixMillis(1_600_000_000_000);
-        let configured = log.apply(&body(&Command::Configure(settings), 1), start);
+        let configured = log.apply(&body(&Command::Configure(settings), None, 1), start);
         assert_eq!(configured, Ok(Outcome::Done), "the engine refused its settings");
-        Self(Arc::new(Node {
-            reader: log.machine.reader(),
-            log: Mutex::new(log),
-            now: AtomicU64::new(start.0),
-            lease: AtomicBool::new(true),
-            accepting: AtomicBool::new(true),
-            barriers_held: AtomicBool::new(false),
-            barriers_time_out: AtomicBool::new(false),
-            barrier_count: AtomicU64::new(0),
-            changed: Notify::new(),
-        }))
+        Self(
+            Arc::new(Node {
+                reader: log.machine.reader(),
+                log: Mutex::new(log),
+                now: AtomicU64::new(start.0),
+                lease: AtomicBool::new(true),
+                logs_reads: AtomicBool::new(false),
+                accepting: AtomicBool::new(true),
+                barriers_held: AtomicBool::new(false),
+                barriers_time_out: AtomicBool::new(false),
+                barrier_count: AtomicU64::new(0),
+                changed: Notify::new(),
+            }),
+            OpenChain::default(),
+        )
     }
 
     /// Sets the time of reads and of later commands.
@@ -89,6 +104,11 @@ impl OneNode {
     /// Grants or withdraws the lease; without it every read needs a barrier.
     pub fn set_lease(&self, lease: bool) {
         self.0.lease.store(lease, Ordering::Release);
+    }
+
+    /// Lets reads go through the log from now on.
+    pub fn log_reads(&self) {
+        self.0.logs_reads.store(true, Ordering::Release);
     }
 
     /// Sets whether the node accepts new clients.
@@ -127,6 +147,15 @@ impl OneNode {
         drop(log);
         self.0.changed.notify_waiters();
         released
+    }
+
+    /// Ends the oldest held proposal with an error, and without an effect.
+    pub fn fail_next(&self, why: Unavailable) {
+        let mut log = self.log();
+        if let Some((_, sender)) = log.held.pop_front() {
+            let tick = body(&Command::Tick, None, log.index + 1);
+            let _ = sender.send(log.apply(&tick, self.now()).and(Err(why)));
+        }
     }
 
     /// Applies all held proposals, and later ones at once.
@@ -182,7 +211,7 @@ impl Log {
         self.index += 1;
         match self.machine.apply(LogIndex(self.index), now, body) {
             Ok(Applied::Outcomes(outcomes)) => {
-                outcomes.as_slice().first().cloned().ok_or(Unavailable::OutcomeUnknown)
+                outcomes.as_slice().last().cloned().ok_or(Unavailable::OutcomeUnknown)
             }
             Ok(Applied::Gap { .. } | Applied::Forgotten) | Err(_) => {
                 Err(Unavailable::OutcomeUnknown)
@@ -191,21 +220,24 @@ impl Log {
     }
 }
 
-fn body(command: &Command<'_>, seq: u64) -> Vec<u8> {
+fn body(command: &Command<'_>, chain: Option<ChainId>, seq: u64) -> Vec<u8> {
     let mut batch = BatchBuilder::new();
-    batch.push(command);
+    batch.push_in(chain, command);
     batch.finish(Origin { node: 1, epoch: 1 }, seq, seq - 1)
 }
 
 /// The outcome of one command on a [`OneNode`].
 #[derive(Debug)]
-pub struct OneNodeProposal(oneshot::Receiver<Result<Outcome, Unavailable>>);
+pub struct OneNodeProposal {
+    receiver: oneshot::Receiver<Result<Outcome, Unavailable>>,
+    _chain: Option<Arc<ChainId>>,
+}
 
 impl Future for OneNodeProposal {
     type Output = Result<Outcome, Unavailable>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0)
+        Pin::new(&mut self.receiver)
             .poll(cx)
             .map(|received| received.unwrap_or(Err(Unavailable::OutcomeUnknown)))
     }
@@ -247,20 +279,30 @@ impl Backend for OneNode {
             return Err(Full);
         }
         log.proposed_count += 1;
+        let is_read = matches!(command, Command::Read { .. });
+        let mut open = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let begin = || ChainId::new(log.proposed_count).filter(|_| is_read).map(Arc::new);
+        let chain = open.upgrade().or_else(begin);
+        *open = chain.as_ref().map_or_else(Weak::new, Arc::downgrade);
+        let proposal = OneNodeProposal { receiver, _chain: chain.clone().filter(|_| is_read) };
         let outcome = if let Some(error) = log.unavailable {
             Err(error)
         } else {
             // The `Configure` command took sequence number 1.
             let seq = log.index + log.held.len() as u64 + 1;
-            let body = body(command, seq);
+            let body = body(command, chain.as_deref().copied(), seq);
             if log.hold {
                 log.held.push_back((body, sender));
-                return Ok(OneNodeProposal(receiver));
+                return Ok(proposal);
             }
             log.apply(&body, self.now())
         };
         let _ = sender.send(outcome);
-        Ok(OneNodeProposal(receiver))
+        Ok(proposal)
+    }
+
+    fn logs_reads(&self) -> bool {
+        self.0.logs_reads.load(Ordering::Acquire)
     }
 
     async fn ready(&self) -> Result<(), Unavailable> {

@@ -6,6 +6,7 @@ mod budget;
 mod dates;
 mod deadline;
 mod idle;
+mod logged;
 mod meta;
 mod order;
 mod reads;

@@ -224,6 +224,7 @@ fn status(outcome: &Outcome) -> &'static str {
         | Outcome::Deleted
         | Outcome::Done
         | Outcome::Elsewhere
+        | Outcome::Skipped { .. }
         | Outcome::NonNumeric
         | Outcome::Number { .. }
         | Outcome::Meta(_)

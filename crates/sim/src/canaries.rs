@@ -43,6 +43,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::AgentsBeforeVote => is(Drill::LastCopies) && setup.kills,
         Canary::StrangerFollowed | Canary::StrangerInvited => is(Drill::ReusedAddress),
         Canary::HandshakesWasted => is(Drill::Storm),
+        Canary::ReadOvertaken => setup.has_mixed_pipelines() && asks_nodes,
         Canary::FoundersHurry => is(Drill::NamedNodes),
         Canary::AnyDiskSucceeds => is(Drill::LongSyncs),
         Canary::BulkWritersUnpaced => is(Drill::BulkWriter),

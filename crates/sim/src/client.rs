@@ -2,6 +2,7 @@
 
 mod codec;
 mod connection;
+mod mixed;
 mod probe;
 mod redis;
 mod workload;
@@ -322,7 +323,7 @@ pub fn import(cluster: &Cluster, host: HostId) {
 
 /// The keys that the oracle judges, of both protocols.
 pub fn keys() -> impl Iterator<Item = String> {
-    workload::keys().chain(redis::keys())
+    workload::keys().chain(redis::keys()).chain(mixed::keys())
 }
 
 /// Adds an operation to the history; a `flush_all` once for each key.

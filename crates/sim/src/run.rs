@@ -8,7 +8,7 @@
 //! `--porcupine` adds Porcupine as a second checker. Runs that evict items or recover from a
 //! lagging node skip this, but still check Raft's invariants and the digests. A request to an
 //! endpoint that then stays frozen for the operation budget plus 1.1 s must not take effect
-//! afterwards.
+//! afterwards. On counters that only rise, pipeline order is also checked across keys.
 //!
 //! A run omits a check whose premise fails; the summary counts the runs that made each check.
 
@@ -264,6 +264,9 @@ impl Run {
     /// Checks that the history is linearizable, and returns the violation otherwise.
     fn judge(&self) -> Option<String> {
         let limits = Limits { clock_slack_us: self.clock_slack_us()?, ..Limits::default() };
+        if let Err(violation) = oracle::check_across_keys(&self.history) {
+            return Some(violation);
+        }
         match oracle::check_pipelined(&self.history, limits) {
             Verdict::Linearizable => None,
             Verdict::Violation(violation) => Some(violation.to_string()),

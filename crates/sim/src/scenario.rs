@@ -147,6 +147,9 @@ pub struct Setup {
     /// Whether clients send several requests at once now and then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pipelines: bool,
+    /// Whether pipelines often have reads of one key between their writes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mixes: bool,
     /// The bandwidth of each host in Mbit/s, in each direction; 0 for no limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mbit: usize,
@@ -345,10 +348,20 @@ impl Setup {
         self.load == Load::Flood && self.nanos_per_byte != 0
     }
 
-    /// Whether `redis` applies: the oracle is not told when their keys are flushed or evicted.
+    /// Whether `redis` applies.
     pub fn has_redis_clients(&self) -> bool {
+        self.redis && self.takes_further_keys()
+    }
+
+    /// Whether clients send pipelines whose order across keys is checked.
+    pub fn has_mixed_pipelines(&self) -> bool {
+        self.mixes && self.takes_further_keys()
+    }
+
+    /// The oracle is not told when keys beside the usual ones are flushed or evicted.
+    fn takes_further_keys(&self) -> bool {
         let may_lose = self.flushes || self.loses_writes();
-        self.redis && self.drill.is_none() && self.load == Load::Mixed && !may_lose
+        self.drill.is_none() && self.load == Load::Mixed && !may_lose
     }
 
     /// Adds the faults that need a setup of their own, each to a share of the seeds.
@@ -652,6 +665,7 @@ impl Setup {
             drill: None,
             moves: None,
             pipelines: !Draw::new(seed, 0x7069).once_in(4),
+            mixes: true,
             mbit: Draw::new(seed, 0x6d62).pick(&[100, 1000, 10_000]).unwrap_or(0),
             quiet_ms: draw_quiet_ms(seed),
             // With slow disks, nodes that join one by one would not be done by the first fault.

@@ -157,7 +157,7 @@ fn restarts_do_not_let_the_log_outgrow_the_planned_disk() -> Result<()> {
 }
 
 /// Starts nodes on disks of their own, and waits until each has its spare segment.
-fn start(dir: &Path, nodes: usize) -> Result<(Vec<LoopDisk>, Cluster)> {
+pub(crate) fn start(dir: &Path, nodes: usize) -> Result<(Vec<LoopDisk>, Cluster)> {
     let create = |node| LoopDisk::create(dir, &format!("disk{node}"), FileSystem::Ext4, 512 << 20);
     let disks = (0..nodes).map(create).collect::<Result<Vec<_>>>()?;
     let data_dirs = disks.iter().map(|disk| disk.path().join("data")).collect();
@@ -179,14 +179,14 @@ fn start(dir: &Path, nodes: usize) -> Result<(Vec<LoopDisk>, Cluster)> {
 }
 
 /// Takes the last block of the disk.
-fn fill(disk: &LoopDisk) -> Result<()> {
+pub(crate) fn fill(disk: &LoopDisk) -> Result<()> {
     disk.fill(Some(64 * 1024))?;
     let mut ballast = File::options().append(true).open(disk.path().join("ballast"))?;
     while ballast.write_all(&[1; 1024]).and_then(|()| ballast.sync_all()).is_ok() {}
     Ok(())
 }
 
-const NO_SPACE: &str = "no space on the disks of a majority";
-const PATIENT: &str = "--operation-budget 20000";
+pub(crate) const NO_SPACE: &str = "no space on the disks of a majority";
+pub(crate) const PATIENT: &str = "--operation-budget 20000";
 const VALUE_LEN: usize = 500_000;
 const SOON: Duration = Duration::from_secs(60);

@@ -70,6 +70,7 @@ mod operators_view;
 mod out_of_reach;
 mod outcomes;
 mod peer_tls;
+mod pipelines;
 mod power_loss;
 mod pre_stop;
 mod procedures;

@@ -193,7 +193,7 @@ impl Batches {
         debug_assert_eq!(self.unsent_count, 0, "a new batch overtakes one that is to be resent");
         self.last_numbered = (self.origin.epoch, seq);
         let acked = self.in_flight.front().map_or(seq, |oldest| oldest.seq) - 1;
-        let flight = self.batcher.depart(&batch.builder, is_large, outside.now);
+        let flight = self.batcher.depart(&batch, is_large, outside.now);
         let body = Bytes::from(batch.builder.finish(self.origin, seq, acked));
         self.in_flight.push_back(InFlight {
             seq,

@@ -133,6 +133,8 @@ impl Traffic {
             let count = |read: &PendingRead| u32::try_from(read.wanted.len()).unwrap_or(u32::MAX);
             request.key_counts = round.reads.iter().map(count).collect();
             request.share = SMALL_LEN_MAX.max(limit / (self.read_count + self.large_count)) as u64;
+            // A client that is alone has no second request to fill the window with.
+            request.reply_len = request.reply_len.max(request.share);
         }
         request
     }

@@ -18,6 +18,8 @@ use crate::write::batcher::Batcher;
 use crate::write::proposal::{Answer, Proposal, Returned};
 use crate::write::queue::{Source, UnderWay};
 
+pub(super) const SKIPPED: u8 = 15;
+
 pub(super) type Pages = Vec<Result<Page, Unavailable>>;
 
 /// Answers each command at once with the next outcome tag, and each listing with the next pages.
@@ -41,7 +43,9 @@ impl Target for Scripted {
         let proposal = batcher.propose(command, 0);
         let batch = batcher.take(UnderWay::default(), tokio::time::Instant::now()).unwrap();
         let tag = self.tags.lock().pop_front().expect("one command too many");
-        let outcomes = Outcomes::decode(&[&[0; 8][..], &[1, 0, 0, 0, tag]].concat()).unwrap();
+        let item_len = if tag == SKIPPED { &[0; 4][..] } else { &[] };
+        let outcomes =
+            Outcomes::decode(&[&[0; 8][..], &[1, 0, 0, 0, tag], item_len].concat()).unwrap();
         let body = batch.builder.finish(Origin::default(), 1, 0).into();
         let returned = Some(Box::new(Returned { body, born: batch.born }));
         let item_bytes = (command.key() == b"large").then(|| Arc::new(vec![800_000]));
@@ -80,6 +84,10 @@ impl Target for Scripted {
 
     fn share(&self) -> Option<Arc<Share>> {
         None
+    }
+
+    fn state_version(&self) -> u8 {
+        engine::STATE_VERSION
     }
 
     fn peers(&self) -> Vec<String> {

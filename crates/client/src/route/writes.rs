@@ -4,6 +4,9 @@
 //! all executed or all returned. An endpoint that has not heard of the move yet may have several
 //! runs. If a later write was executed, an earlier one is not sent again and fails, because it would
 //! overwrite the later one.
+//!
+//! A logged read orders the commands of all keys, so it counts here as a write of all of them. It and
+//! the commands behind it form a chain, which goes to one cluster.
 
 mod allowance;
 
@@ -12,12 +15,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use engine::{Command, Full, MapVersion, Outcome, Unavailable, command_at, map_hash};
+use engine::{
+    ChainId, Command, Full, MapVersion, Outcome, STATE_VERSION_OF_READS, Unavailable, command_at,
+    map_hash,
+};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant, sleep};
 use transport::env::lanes::Lane;
+use transport::env::random;
 
 use self::allowance::Allowance;
 use super::router::{Router, Routes};
@@ -45,6 +52,8 @@ struct Pending {
     backlog: Backlog,
     /// The `writes` that rewrite their item.
     rewrite_count: usize,
+    /// The chain and the number of the last logged read, until that is finished.
+    chain: Option<(ChainId, u64)>,
     /// Set from a reply with a write rate until no reply has had one for a while.
     allowance: Option<Allowance>,
     /// The cluster that had no room for the last command, and that command's lane and version.
@@ -55,7 +64,7 @@ struct Write {
     number: u64,
     len: usize,
     rewrites: bool,
-    /// The hash of the key; `None` for a command about all keys.
+    /// The hash of the key; `None` for a command about all keys, and for a logged read.
     key: Option<u64>,
     /// `None` for a flush that takes several steps.
     last_try: Option<Proposal>,
@@ -66,6 +75,11 @@ struct Write {
 impl Write {
     fn conflicts(&self, key: Option<u64>) -> bool {
         self.key.zip(key).is_none_or(|(own, other)| own == other)
+    }
+
+    fn is_skipped(&self) -> bool {
+        let result = self.last_try.as_ref().and_then(Proposal::peek);
+        matches!(result, Some(Ok((Outcome::Skipped { .. }, _))))
     }
 
     /// The batch of the last try, and the write's position there, if it got `Elsewhere`.
@@ -99,6 +113,11 @@ impl Writes {
         &self.0.router
     }
 
+    /// As [`engine::Backend::logs_reads`].
+    pub fn logs_reads(&self) -> bool {
+        self.0.router.with_routes(|routes| routes.logs_reads())
+    }
+
     /// As [`engine::Backend::propose`].
     pub fn propose(&self, command: &Command<'_>, since: Instant) -> Result<RoutedProposal, Full> {
         let len = len_of(command);
@@ -112,21 +131,28 @@ impl Writes {
             }
             let version = routes.version();
             let is_new_map = std::mem::replace(&mut pending.version, version) != version;
-            pending.is_careful |=
-                is_new_map || !routes.is_calm || version.is_some() && key.is_none();
+            pending.is_careful |= is_new_map && !pending.writes.is_empty()
+                || !routes.is_calm
+                || version.is_some() && key.is_none();
+            let is_read = matches!(command, Command::Read { .. });
+            let (key, chain) = (key.filter(|_| !is_read), pending.chain_for(is_read, routes)?);
             let run =
                 if pending.is_careful { pending.run_for(pending.writes.len(), key)? } else { None };
             let (last_try, stage) = if let (Some(flush), Some(_)) = (command.flush(), version) {
                 let flush = Arc::clone(&self.0.router).flush(flush, since);
                 (None, Stage::Steps(flush.boxed()))
             } else {
-                let source = Source { since: Some(since), backlog: Some(pending.backlog), run };
+                let source =
+                    Source { since: Some(since), backlog: Some(pending.backlog), run, chain };
                 let proposal = routes.propose(command, source, &mut pending)?;
                 pending.backlog.lane = proposal.lane.or(pending.backlog.lane);
                 (Some(proposal.clone()), Stage::FirstTry(proposal))
             };
             pending.last_number += 1;
             let number = pending.last_number;
+            if is_read {
+                pending.chain = chain.map(|chain| (chain, number));
+            }
             pending.backlog.len += len;
             pending.rewrite_count += usize::from(rewrites);
             pending.writes.push_back(Write { number, len, rewrites, key, last_try, version });
@@ -142,7 +168,8 @@ impl Writes {
         since: Instant,
     ) -> Result<RoutedProposal, Full> {
         let mut pending = self.0.pending.lock();
-        let source = Source { since: Some(since), backlog: Some(pending.backlog), run: None };
+        let source =
+            Source { since: Some(since), backlog: Some(pending.backlog), ..Source::default() };
         pending.offer(target, command, source).map(RoutedProposal::direct)
     }
 
@@ -156,6 +183,17 @@ impl Writes {
 }
 
 impl Pending {
+    /// The chain of the next command, which waits if an earlier one may go to another cluster.
+    #[inline]
+    fn chain_for(&self, is_read: bool, routes: &Routes) -> Result<Option<ChainId>, Full> {
+        match self.chain {
+            None if !is_read => Ok(None),
+            _ if self.is_careful || !routes.logs_reads() => Err(Full),
+            None => ChainId::new(random::id()).map(Some).ok_or(Full),
+            Some((chain, _)) => Ok(Some(chain)),
+        }
+    }
+
     /// The run that a write of `key` has to join, if it comes behind the first `count` writes.
     fn run_for(&self, count: usize, key: Option<u64>) -> Result<Option<Run>, Full> {
         let Some(before) = self.writes.range(..count).rfind(|it| it.conflicts(key)) else {
@@ -174,8 +212,9 @@ impl Pending {
     fn resend(&mut self, router: &Router) {
         let (routes, now) = (router.routes(), Instant::now());
         let returned: Vec<_> = self.writes.iter().map(Write::returned).collect();
-        let is_open =
-            |(write, returned): (&Write, &Option<_>)| returned.is_none().then_some(write.key);
+        let is_open = |(write, returned): (&Write, &Option<_>)| {
+            (returned.is_none() && !write.is_skipped()).then_some(write.key)
+        };
         let open: Vec<_> = self.writes.iter().zip(&returned).map(is_open).collect();
         for (place, returned) in returned.iter().enumerate() {
             let Some((Returned { body, born }, position)) = returned else { continue };
@@ -187,7 +226,7 @@ impl Pending {
                 && now < router.last_try(*born)
                 && let Ok(run) = self.run_for(place, key)
                 && let Some(target) = routes.target_of(command.key())
-                && let source = (Source { since: Some(*born), backlog: None, run })
+                && let source = (Source { since: Some(*born), run, ..Source::default() })
                 && let Ok(proposal) = target.propose(&command, source)
                 && let Some(write) = self.writes.get_mut(place)
             {
@@ -216,6 +255,10 @@ impl Clone for Writes {
 }
 
 impl Routes {
+    fn logs_reads(&self) -> bool {
+        matches!(&self.targets[..], [only] if STATE_VERSION_OF_READS <= only.state_version())
+    }
+
     /// A command that concerns no item goes to all clusters.
     fn propose(
         &self,
@@ -254,7 +297,8 @@ impl Connection {
             if outcome != Outcome::Elsewhere {
                 return Ok(outcome);
             }
-            if join_all(tries).await.iter().any(|later| *later != Ok(Outcome::Elsewhere)) {
+            let was_not_run = |it| matches!(it, Ok(Outcome::Elsewhere | Outcome::Skipped { .. }));
+            if !join_all(tries).await.into_iter().all(was_not_run) {
                 return Err(Unavailable::Elsewhere);
             }
             if let Some(flush) = command.flush() {
@@ -309,6 +353,7 @@ impl Connection {
                 pending.backlog.note_rewritten(item_bytes);
             }
         }
+        pending.chain.take_if(|(_, last_read)| *last_read == number);
         if pending.writes.is_empty() {
             pending.is_careful = false;
             pending.backlog.lane = None;

@@ -19,7 +19,7 @@ use transport::env::flow::{Departure, Progress};
 use transport::env::lanes::Lane;
 
 use crate::write::proposal::{BatchCell, Proposal, Run};
-use crate::write::queue::{OpenBatch, Queue, Source, UnderWay, len_of};
+use crate::write::queue::{OpenBatch, Queue, Reads, Source, UnderWay, len_of};
 
 /// The queue between connections and the dispatcher.
 #[derive(Debug, Default)]
@@ -45,6 +45,7 @@ pub struct Batcher {
 pub(crate) struct Flight {
     departure: Departure,
     len: usize,
+    reads: Reads,
     pub(crate) command_count: usize,
     /// Whether the batch came from a lane. It then takes no room of other batches.
     pub(crate) is_large: bool,
@@ -81,6 +82,9 @@ impl Batcher {
         if queue.draining {
             return Ok(Proposal::refused(Unavailable::Draining));
         }
+        if matches!(*command, Command::Read { len_max, .. } if !queue.takes_read(len_max)) {
+            return Err(Full);
+        }
         let is_awaited = |lane| self.line(lane).try_lock().is_err();
         let lane = queue.admit(len_of(command), cost, source.backlog, is_awaited)?;
         let batcher = Arc::as_ptr(self).addr();
@@ -101,7 +105,7 @@ impl Batcher {
         let born = queue.batches.back().map(|open| open.born);
         let (open, position) = queue.push(command, cost, source);
         // The dispatcher needs to know of a new batch, a full one, and an earlier deadline.
-        let is_news = position == 0 || open.is_full || Some(open.born) < born;
+        let is_news = open.request_count == 1 || open.is_full || Some(open.born) < born;
         let mut proposal = Proposal::new(self.share(open), position, None);
         proposal.run = Run { batcher, number: queue.run };
         drop(queue);
@@ -125,7 +129,7 @@ impl Batcher {
     /// been added.
     fn share(self: &Arc<Self>, batch: &mut OpenBatch) -> Arc<BatchCell> {
         // A client that is alone needs neither a task nor a round.
-        if batch.builder.command_count() == 1 {
+        if batch.request_count == 1 {
             return Arc::clone(&batch.cell);
         }
         let batcher = Arc::clone(self);
@@ -164,7 +168,8 @@ impl Batcher {
         let mut queue = self.queue.lock();
         queue.check(under_way, now)?;
         let mut batch = queue.pop().ok_or(None)?;
-        queue.pace.leave(batch.builder.command_count(), std::mem::take(&mut batch.shares), now);
+        queue.sent_reads = queue.sent_reads.plus(batch.reads);
+        queue.pace.leave(batch.request_count, std::mem::take(&mut batch.shares), now);
         drop(queue);
         self.room.notify_waiters();
         Ok(batch)
@@ -178,11 +183,11 @@ impl Batcher {
     }
 
     /// Notes that a batch has got its number.
-    pub(crate) fn depart(&self, batch: &BatchBuilder, is_large: bool, now: Instant) -> Flight {
-        let (mut queue, len) = (self.queue.lock(), batch.body_len());
+    pub(crate) fn depart(&self, batch: &OpenBatch, is_large: bool, now: Instant) -> Flight {
+        let (mut queue, len) = (self.queue.lock(), batch.builder.body_len());
         queue.sent_len += if is_large { 0 } else { len };
         let departure = queue.window.depart(now);
-        Flight { departure, len, command_count: batch.command_count(), is_large }
+        Flight { departure, len, reads: batch.reads, command_count: batch.request_count, is_large }
     }
 
     /// Notes the answer to a batch. `received` are its outcomes, if their items crossed the link.
@@ -199,6 +204,7 @@ impl Batcher {
         queue.window.deliver(flight.departure, len, now);
         if !flight.is_large {
             queue.sent_len -= flight.len;
+            queue.sent_reads = queue.sent_reads.minus(flight.reads);
         }
     }
 
@@ -240,7 +246,9 @@ impl Batcher {
 
     /// Notes that a batch was given up after it was sent. Its clients are about to get an error.
     pub(crate) fn unsettle(&self) {
-        self.queue.lock().sent_len = 0;
+        let mut queue = self.queue.lock();
+        (queue.sent_len, queue.sent_reads) = Default::default();
+        drop(queue);
         self.note_failure();
         self.unsettled.store(true, Ordering::Release);
         // Readers that still wait ask again.
@@ -347,7 +355,7 @@ mod tests {
         len: usize,
     ) -> Result<Option<Lane>, Full> {
         let store = Command::Store(Store { key: b"k", value: &vec![0; len], ..Store::default() });
-        let source = Source { since: None, backlog: Some(*backlog), run: None };
+        let source = Source { backlog: Some(*backlog), ..Source::default() };
         let lane = batcher.propose_from(&store, 0, source)?.lane;
         *backlog = Backlog { len: backlog.len + len_of(&store), lane, ..*backlog };
         Ok(lane)

@@ -18,7 +18,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use engine::{BatchBuilder, Command, Cost, Full, Unavailable};
+use engine::{BatchBuilder, ChainId, Command, Cost, Full, LOGGED_READS_LEN_MAX, Unavailable};
 use tokio::time::Instant;
 use transport::env::flow::{ByteWindow, SMALL_LEN_MAX};
 use transport::env::lanes::{Lane, Lanes};
@@ -38,6 +38,8 @@ pub(crate) struct Queue {
     pub(crate) queued_len: usize,
     /// Bytes that were taken from `batches` and have no answer.
     pub(crate) sent_len: usize,
+    /// The logged reads among them.
+    pub(crate) sent_reads: Reads,
     pub(crate) large: Lanes<OpenBatch>,
     pub(crate) window: ByteWindow,
     /// The usual size of the items that commands return.
@@ -57,6 +59,24 @@ pub struct Source {
     pub(crate) backlog: Option<Backlog>,
     /// The command is admitted only into this run.
     pub(crate) run: Option<Run>,
+    pub(crate) chain: Option<ChainId>,
+}
+
+/// Logged reads, and the bytes that they may return.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Reads {
+    count: u64,
+    len_max: u64,
+}
+
+impl Reads {
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self { count: self.count + other.count, len_max: self.len_max + other.len_max }
+    }
+
+    pub(crate) fn minus(self, other: Self) -> Self {
+        Self { count: self.count - other.count, len_max: self.len_max - other.len_max }
+    }
 }
 
 /// The unanswered commands of a connection.
@@ -110,6 +130,9 @@ pub(crate) struct OpenBatch {
     pub(crate) cost: u64,
     /// The commands that add to `cost`.
     pub(crate) estimate_count: usize,
+    /// The commands that somebody waits for, unlike those that name a chain.
+    pub(crate) request_count: usize,
+    pub(crate) reads: Reads,
     /// When the batch's first command arrived.
     pub(crate) born: Instant,
     pub(crate) is_full: bool,
@@ -124,6 +147,8 @@ impl OpenBatch {
             cell,
             cost: 0,
             estimate_count: 0,
+            request_count: 0,
+            reads: Reads::default(),
             born: Instant::now(),
             is_full: false,
             shares,
@@ -135,7 +160,11 @@ impl OpenBatch {
         self.cost = self.cost.saturating_add(cost);
         self.estimate_count += usize::from(cost != 0);
         self.born = source.since.map_or(self.born, |since| since.min(self.born));
-        self.builder.push(command)
+        self.request_count += 1;
+        if let Command::Read { len_max, .. } = *command {
+            self.reads = self.reads.plus(Reads { count: 1, len_max: len_max.into() });
+        }
+        self.builder.push_in(source.chain, command)
     }
 }
 
@@ -161,6 +190,14 @@ impl Queue {
         }
         let lane = Lane::of(len).and_then(|own| if has_backlog { backlog.lane } else { Some(own) });
         if lane.is_some() && may_enter(lane) { Ok(lane) } else { Err(Full) }
+    }
+
+    /// Whether one more logged read may return `len_max` bytes. The cluster must be able to keep the
+    /// longest replies to all of them, and their likely replies must fit the window.
+    pub(crate) fn takes_read(&self, len_max: u32) -> bool {
+        let reads = self.batches.iter().map(|batch| batch.reads).fold(self.sent_reads, Reads::plus);
+        reads.len_max + u64::from(len_max) <= LOGGED_READS_LEN_MAX as u64
+            && reads.count * self.returned_len <= self.window.limit() as u64
     }
 
     /// Whether `lane`, or else the open batch, takes any command of a connection without a backlog.

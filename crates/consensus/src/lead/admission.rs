@@ -72,6 +72,8 @@ fn deny_agent(command: &Command<'_>, state: &Reader) -> Option<Verdict> {
         | Command::Touch { .. }
         | Command::GetAndTouch { .. }
         | Command::MetaGet(_)
+        | Command::Read { .. }
+        | Command::Chain(_)
         | Command::Edit { .. }
         | Command::Rename { .. }
         | Command::FlushAll { .. }

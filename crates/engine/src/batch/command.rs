@@ -4,10 +4,10 @@ use super::{VERSION, VERSION_2, VERSION_3, VERSION_4, map, meta};
 use crate::codec::{Cursor, Put};
 use crate::eviction::Segment;
 use crate::{
-    Arithmetic, CasUnique, Command, Database, Delete, Direction, Expiry, Initial, ItemCopy,
-    KEY_LEN_MAX, LogPosition, MapCommand, Part, Reserves, STATE_VERSION, STATE_VERSION_OF_EDITS,
-    STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
-    STATE_VERSION_OF_SESSIONS, Settings, Store, StoreMode, UnixMillis,
+    Arithmetic, CasUnique, ChainId, Command, Database, Delete, Direction, Expiry, Initial,
+    ItemCopy, KEY_LEN_MAX, LogPosition, MapCommand, Part, Reserves, STATE_VERSION,
+    STATE_VERSION_OF_EDITS, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_READS,
+    STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings, Store, StoreMode, UnixMillis,
 };
 
 /// The first state version that can encode `command`.
@@ -18,6 +18,7 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
         Command::Map(MapCommand::Copy(ItemCopy { segment: Segment::Rewritten, .. })) => {
             STATE_VERSION_OF_FLOORS
         }
+        Command::Read { .. } | Command::Chain(_) => STATE_VERSION_OF_READS,
         Command::Edit { .. }
         | Command::Rename { .. }
         | Command::FlushDatabase(_)
@@ -68,6 +69,12 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
             encode_key(key, map::tagged(EDIT, body));
             body.put_sized(steps);
         }
+        Command::Read { key, len_max, is_use } => {
+            map::tagged(READ, body).put_u32(len_max);
+            body.push(is_use.into());
+            encode_key(key, body);
+        }
+        Command::Chain(chain) => map::tagged(CHAIN, body).put_u64(chain.map_or(0, ChainId::get)),
         Command::Rename { key, to } => {
             encode_key(key, map::tagged(RENAME, body));
             encode_key(to, body);
@@ -111,16 +118,11 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
             body.put_u64(item_len_max);
         }
         Command::LimitMemory { memory_limit } => {
-            body.push(LIMIT_MEMORY);
-            body.put_u64(memory_limit);
+            map::tagged(LIMIT_MEMORY, body).put_u64(memory_limit);
         }
-        Command::AssignKeys(part) => {
-            body.push(HOLD);
-            encode_part(part, body);
-        }
+        Command::AssignKeys(part) => encode_part(part, map::tagged(HOLD, body)),
         Command::Protect { key, placed_at } => {
-            body.push(PROTECT);
-            body.put_u64(placed_at.0);
+            map::tagged(PROTECT, body).put_u64(placed_at.0);
             encode_key(key, body);
         }
     }
@@ -131,6 +133,13 @@ pub(super) fn decode<'a>(
     version: u8,
 ) -> Result<Command<'a>, &'static str> {
     match cursor.u8().ok_or(CUT)? {
+        READ if STATE_VERSION_OF_READS <= version => {
+            let (len_max, is_use) = (cursor.u32().ok_or(CUT)?, decode_bool(cursor)?);
+            Ok(Command::Read { key: decode_key(cursor)?, len_max, is_use })
+        }
+        CHAIN if STATE_VERSION_OF_READS <= version => {
+            Ok(Command::Chain(ChainId::new(cursor.u64().ok_or(CUT)?)))
+        }
         EDIT if STATE_VERSION_OF_EDITS <= version => {
             Ok(Command::Edit { key: decode_key(cursor)?, steps: cursor.sized().ok_or(CUT)? })
         }
@@ -329,3 +338,5 @@ const RESERVE: u8 = 16;
 const EDIT: u8 = 17;
 const RENAME: u8 = 18;
 const FLUSH_DATABASE: u8 = 19;
+const READ: u8 = 20;
+const CHAIN: u8 = 21;

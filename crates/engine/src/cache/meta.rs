@@ -119,7 +119,7 @@ impl Cache {
         Some(self.store.slot(&found)?.data.value().len())
     }
 
-    fn meta_outcome(&self, item: Item, won: bool, before: Deadline) -> Outcome {
+    pub(super) fn meta_outcome(&self, item: Item, won: bool, before: Deadline) -> Outcome {
         Outcome::Meta(MetaOutcome { item, won, before, now: self.times.now })
     }
 }

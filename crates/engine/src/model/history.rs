@@ -4,10 +4,11 @@ use super::{Model, ModelApplied};
 use crate::hash::hash;
 use crate::testing::{Rng, body};
 use crate::{
-    Applied, Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Gap, Initial, LogIndex,
-    LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION, STATE_VERSION_OF_FLOORS,
-    STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings,
-    StateMachine, Store, StoreMode, UnixMillis,
+    Applied, Arithmetic, CasUnique, ChainId, Command, Delete, Direction, Expiry, Gap, Initial,
+    LogIndex, LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION,
+    STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_READS,
+    STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings, StateMachine, Store, StoreMode,
+    UnixMillis,
 };
 
 /// Invariants 1, 3, 4, 5, 7 and 10.
@@ -150,11 +151,19 @@ fn batch(
     };
     while (sender.batches.len() as u64) < seq {
         let count = rng.below(6);
+        let logs_reads = protects.is_some_and(|state| STATE_VERSION_OF_READS <= state.version);
         let command = |_| match protects.filter(|_| rng.below(8) == 0) {
             Some(state) if STATE_VERSION_OF_RESERVES <= state.version && rng.below(8) == 0 => {
                 reserve(rng, state.version)
             }
             Some(state) => protect(rng, state),
+            None if logs_reads && rng.below(6) == 0 => {
+                Command::Chain(ChainId::new(rng.pick(&[0, index / 20, index / 20 + 1])))
+            }
+            None if logs_reads && rng.below(6) == 0 => {
+                let len_max = rng.pick(&[2, 61, 1000]);
+                Command::Read { key: rng.pick(&KEYS), len_max, is_use: rng.below(2) == 0 }
+            }
             None => command(rng, index),
         };
         let commands = (0..count).map(command).collect();

@@ -1,9 +1,12 @@
-//! The meta commands of the reference model.
+//! The meta commands and the logged reads of the reference model.
 
 use super::{Model, ModelItem};
 use crate::item::Deadline;
 use crate::outcome::MetaOutcome;
-use crate::{Arithmetic, CasUnique, Cause, Delete, Expiry, Item, MetaGet, Outcome, UnixMillis};
+use crate::{
+    Arithmetic, CasUnique, Cause, Command, Delete, Expiry, Item, LogPosition, MetaGet, Outcome,
+    UnixMillis,
+};
 
 impl Model {
     pub(super) fn meta_get(&mut self, get: &MetaGet<'_>, at: u64) -> Outcome {
@@ -33,6 +36,34 @@ impl Model {
         self.items.get_mut(get.key).unwrap().token |= won;
         let shown = self.shown(get.key, get.touch, &old);
         self.meta_outcome(shown, won, old.deadline)
+    }
+
+    pub(super) fn read(&mut self, key: &[u8], len_max: u32, is_use: bool) -> Outcome {
+        let Some(old) = self.items.get(key).cloned() else { return Outcome::NotFound };
+        let item_len = u32::try_from(key.len() + old.value.len()).unwrap();
+        if len_max < item_len || old.stale && !old.token {
+            return self.skip_read(item_len);
+        }
+        if is_use {
+            self.protect(key, LogPosition(old.order));
+        }
+        self.meta_outcome(old.item(key), false, old.deadline)
+    }
+
+    /// The outcome of a command that is skipped whatever its item is.
+    pub(super) fn follow_chain(&mut self, command: &Command<'_>) -> Option<Outcome> {
+        if let Command::Chain(chain) = *command {
+            self.chain = chain;
+            return None;
+        }
+        let is_broken = self.chain.is_some_and(|chain| self.broken.contains(&chain));
+        let breaks = self.part.is_some() && matches!(command, Command::Read { .. });
+        (is_broken || breaks).then(|| self.skip_read(0))
+    }
+
+    fn skip_read(&mut self, item_len: u32) -> Outcome {
+        self.broken.extend(self.chain);
+        Outcome::Skipped { item_len }
     }
 
     pub(super) fn delete(&mut self, delete: &Delete<'_>, at: u64) -> Outcome {

@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::record::{Record, Scalars};
 use super::{CHECKSUM_LEN, HEADER_LEN, MAGIC, PAYLOAD_LEN, VERSION};
+use crate::chains::BrokenChains;
 use crate::codec::Put;
 use crate::eviction::Policy;
 use crate::shared::Stripe;
@@ -24,6 +25,7 @@ pub struct Frozen {
     part: Option<Part>,
     share: Option<Share>,
     policy: Option<Policy>,
+    broken: Option<BrokenChains>,
     stripes: Vec<Arc<Stripe>>,
     origins: Vec<FrozenOrigin>,
     items: u64,
@@ -67,6 +69,7 @@ impl Frozen {
             part: cache.part,
             share: cache.share.as_deref().cloned(),
             policy: cache.store.policy.clock().map(|_| cache.store.policy.clone()),
+            broken: cache.broken.digest().map(|_| cache.broken.clone()),
             stripes: cache.store.stripes(),
             origins: origins.collect(),
             items: cache.store.totals().items,
@@ -129,7 +132,8 @@ impl Frozen {
             .chain(limit)
             .chain(part.map(Record::Part))
             .chain(share.map(Record::Share))
-            .chain(policy.map(Record::Policy));
+            .chain(policy.map(Record::Policy))
+            .chain(self.broken.map(Record::Chains));
         let end = std::iter::once(Record::End { items, digest });
         // The items are sorted lazily, when the first item is requested.
         let items = std::iter::once(stripes).flat_map(move |it| items_by_age(it, items));

@@ -3,6 +3,7 @@
 use super::{VERSION, VERSION_2, VERSION_3, VERSION_4};
 use crate::batch::{decode_part, encode_part};
 use crate::cache::Counters;
+use crate::chains::BrokenChains;
 use crate::codec::{Cursor, Put};
 use crate::eviction::{Policy, Segment};
 use crate::ids::LogPosition;
@@ -11,7 +12,8 @@ use crate::outcome::{decode_item, encode_item};
 use crate::shared::Times;
 use crate::{
     Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS,
-    STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings, Share, UnixMillis,
+    STATE_VERSION_OF_READS, STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings, Share,
+    UnixMillis,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub(super) enum Record {
     Share(Share),
     /// The state of eviction, from version 7 on.
     Policy(Policy),
+    /// From version 10 on.
+    Chains(BrokenChains),
     /// An item, which can have marks from version 2 on, and be protected from version 4 on.
     Item {
         order: LogPosition,
@@ -77,6 +81,10 @@ impl Record {
             Self::Policy(policy) => {
                 output.push(if policy.is_current() { POLICY } else { POLICY_V7 });
                 policy.encode(output);
+            }
+            Self::Chains(chains) => {
+                output.push(CHAINS);
+                chains.encode(output);
             }
             Self::Part(part) => {
                 output.push(PART);
@@ -136,6 +144,7 @@ impl Record {
             Self::Policy(_) | Self::Item { segment: Segment::Used, .. } => {
                 STATE_VERSION_OF_RESERVES.into()
             }
+            Self::Chains(_) => STATE_VERSION_OF_READS.into(),
             Self::Share(_) => STATE_VERSION_OF_MAPS.into(),
             Self::Part(_) => VERSION_3,
             Self::Limit { .. } => VERSION_2,
@@ -156,6 +165,7 @@ impl Record {
             LIMIT => Self::Limit { memory_limit: cursor.u64()? },
             SHARE => Self::Share(Share::decode(cursor.sized()?)?),
             tag @ (POLICY_V7 | POLICY) => Self::Policy(Policy::decode(cursor, tag == POLICY)?),
+            CHAINS => Self::Chains(BrokenChains::decode(cursor)?),
             PART => Self::Part(decode_part(cursor).ok()?),
             tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM | USED_ITEM | REWRITTEN_ITEM) => {
                 let marks = if tag == ITEM { Marks::NONE } else { Marks::from_byte(cursor.u8()?)? };
@@ -230,3 +240,4 @@ const POLICY_V7: u8 = 12;
 const USED_ITEM: u8 = 13;
 const POLICY: u8 = 14;
 const REWRITTEN_ITEM: u8 = 15;
+const CHAINS: u8 = 16;

@@ -177,6 +177,10 @@ impl Restorer {
                 self.state.cache.store.policy = policy;
                 Ok(())
             }
+            (Stage::Items, Record::Chains(chains)) => {
+                self.state.cache.broken = chains;
+                Ok(())
+            }
             (Stage::Items, Record::Item { order, segment, item }) => {
                 self.push_item(order, segment, item)
             }

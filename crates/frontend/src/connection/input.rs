@@ -115,7 +115,8 @@ impl<B: Backend> Connection<'_, '_, B> {
         if standstills.may_be_between(before_ms, now_ms) {
             standstills.look(boot_ms());
         }
-        if self.context.standstills_past != standstills.count() {
+        self.session.standstills = standstills.count();
+        if self.context.standstills_past != self.session.standstills {
             self.session.old_len = self.input.len();
         }
     }

@@ -89,6 +89,7 @@ impl PendingMetaReply {
             | Outcome::Touched { .. }
             | Outcome::Value(_)
             | Outcome::Done
+            | Outcome::Skipped { .. }
             | Outcome::Elsewhere => {
                 return unexpected(reply, output);
             }

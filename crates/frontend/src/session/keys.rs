@@ -232,6 +232,6 @@ fn wanted_by(request: &Request<'_>) -> Option<Wanted> {
 }
 
 /// Keys that are fetched at a time for one connection.
-const WANTED_MAX: usize = 256;
+const WANTED_MAX: usize = 1024;
 /// A longer get lets the other connections of its thread run in between.
 pub(super) const KEYS_PER_TURN: u64 = 8192;

@@ -15,7 +15,7 @@ use protocol::{
     Extension, ProtocolError, ReplyTo, RespError, RespName, RespReply, RespRequest, RespVersion,
 };
 
-pub(super) use self::edit::Transaction;
+pub(super) use self::edit::{Transaction, writes};
 pub(super) use self::many_keys::ManyKeys;
 use self::many_keys::Verb;
 use super::{Halt, Need, Session};

@@ -122,6 +122,11 @@ impl MetaReply {
         self.returns.iter().any(|returned| returned == Returned::Key)
     }
 
+    /// `h` or `l`: whether the client asks how the item has been used.
+    pub fn wants_usage(self) -> bool {
+        self.returns.iter().any(|returned| matches!(returned, Returned::Fetched | Returned::Idle))
+    }
+
     /// Whether [`MetaItem::ttl_s`] is to be that before the request: the client's `t` stands in
     /// front of the `T` (or, on a new item, the `N`) that changes it.
     pub fn wants_ttl_before(self) -> bool {

@@ -239,6 +239,10 @@ impl Backend for Client {
         self.writes.propose(command, since.into())
     }
 
+    fn logs_reads(&self) -> bool {
+        self.writes.logs_reads()
+    }
+
     async fn ready(&self) -> Result<(), Unavailable> {
         self.writes.ready().await
     }

@@ -15,6 +15,8 @@ pub(super) struct Workload {
     draw: Draw,
     /// Counts requests, which makes each value and each opaque unique.
     count: u64,
+    /// The pipelines of `mixed` so far.
+    mixed_count: u64,
     /// The cas unique that this client saw last for each key.
     pub(super) tokens: BTreeMap<String, u64>,
     /// Whether the client has sent the `flush_all` of [`Asking::AfterFlush`].
@@ -32,6 +34,7 @@ impl Workload {
             id,
             draw: Draw::new(seed, 0x776f_0000 + u64::from(id)),
             count: 0,
+            mixed_count: 0,
             tokens: BTreeMap::new(),
             has_flushed: false,
             meta: Draw::new(seed, 0x6d65_0000 + u64::from(id)).once_in(3),
@@ -49,6 +52,13 @@ impl Workload {
         fraction_ms: u64,
     ) -> Vec<Request> {
         let rarity = if asking == Asking::InAHurry { 30 } else { 6 };
+        let mixes = setup.has_mixed_pipelines() && !self.is_redis;
+        if mixes && matches!(asking, Asking::Calmly | Asking::InAHurry) && self.draw.once_in(rarity)
+        {
+            // The first attempts may come before the cluster serves.
+            self.mixed_count += 1;
+            return super::mixed::pipeline(&mut self.draw, self.mixed_count % 16 == 1);
+        }
         let len = match setup.drill {
             Some(Drill::StaleMap) => BURST.saturating_sub(self.count),
             Some(Drill::Backlog) => self.draw.between(1, 8),
@@ -67,8 +77,13 @@ impl Workload {
                 return super::redis::request(&mut self.draw, key);
             }
             let mut request = self.request(setup, asking, key, fraction_ms);
-            if matches!(request.input, Input::Get | Input::Gets) && asking != Asking::InAHurry {
-                let others = (0..6).filter(|_| self.draw.once_in(4));
+            if matches!(request.input, Input::Get | Input::Gets)
+                && asking != Asking::InAHurry
+                && setup.drill != Some(Drill::StaleMap)
+            {
+                // Only a read of one key overlaps with writes.
+                let count = if setup.mixes && 1 < len && !self.draw.once_in(4) { 0 } else { 6 };
+                let others = (0..count).filter(|_| self.draw.once_in(4));
                 request.keys.extend(others.map(|number| format!("key{number}")));
             }
             let is_meta = self.meta && request.keys.len() == 1 && !request.is_flush();
@@ -94,6 +109,9 @@ impl Workload {
             }
             // A write that cannot be done blocks its client, so most clients only read.
             Some(Drill::Heir | Drill::Transfer) if 2 <= self.id => ("key0".to_owned(), Input::Get),
+            Some(Drill::StaleMap) if setup.seed % 2 == 1 && self.count.is_multiple_of(100) => {
+                (format!("burst{}", self.count - 2 + key % 5), Input::Get)
+            }
             Some(Drill::StaleMap) => (format!("burst{}", self.count), set(value)),
             Some(Drill::NarrowLink) if self.id < BULK_CLIENTS => self.bulk(setup, &value),
             Some(Drill::BulkWriter) if self.id < BULK_CLIENTS => (

@@ -242,3 +242,20 @@ async fn a_longer_path_has_more_requests_in_flight() {
         assert_eq!((script.batches().len(), script.asked.len()), want, "{round_trip} ms");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn logged_reads_get_their_room_back_however_their_batch_ends() {
+    let mut script = Script::agent();
+    let read = Command::Read { key: b"k", len_max: 1 << 20, is_use: true };
+    let fill =
+        |script: &Script| (0..9).map_while(|_| script.batcher.propose(&read, 0).ok()).count();
+    assert_eq!(fill(&script), 4);
+    script.run();
+    assert_eq!(fill(&script), 0);
+    let batch = script.batch();
+    script.judge(&batch, Verdict::NoSpace);
+    assert_eq!(fill(&script), 4);
+    script.run();
+    script.pass(ms(2100)).await;
+    assert_eq!(fill(&script), 4);
+}

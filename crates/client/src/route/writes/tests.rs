@@ -2,8 +2,9 @@ use engine::Delete;
 use transport::timing::Timing;
 
 use super::*;
-use crate::route::testing::Scripted;
+use crate::route::testing::{SKIPPED, Scripted};
 
+const NOT_FOUND: u8 = 3;
 const DELETED: u8 = 4;
 const ELSEWHERE: u8 = 14;
 
@@ -85,4 +86,20 @@ async fn a_connection_has_few_rewrites_in_flight() {
     assert_eq!(pipeline.len(), 64);
     pipeline.remove(0).await.unwrap();
     assert!(edit().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_returned_write_does_not_pass_a_logged_read_of_another_key() {
+    let cases = [(SKIPPED, Ok(Outcome::Deleted)), (NOT_FOUND, Err(Unavailable::Elsewhere))];
+    for (of_read, want) in cases {
+        let home = Scripted::target(&[ELSEWHERE, of_read, DELETED], Vec::new());
+        let budget = Timing::default().budget;
+        let writes = Writes::new(Router::new(Some(home), Vec::new(), Arc::default(), budget));
+        let delete = Command::Delete(Delete { key: b"lock", ..Delete::default() });
+        let read = Command::Read { key: b"k", len_max: 9, is_use: true };
+        let [first, _second] =
+            [delete, read].map(|it| writes.propose(&it, Instant::now()).unwrap());
+        assert_eq!(first.await, want);
+        assert!(writes.propose(&delete, Instant::now()).is_err(), "the chain goes on");
+    }
 }

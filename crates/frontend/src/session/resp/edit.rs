@@ -10,9 +10,9 @@ use super::Progress;
 use crate::budget::Reservation;
 use crate::clock::wall_clock;
 use crate::output::COPY_LEN_MAX;
-use crate::pending::PendingReply;
+use crate::pending::chain::ReadForm;
 use crate::pending::edit::{EditReply, Shapes, values_len};
-use crate::prefixes::PrefixEvent;
+use crate::pending::{Kind, PendingReply};
 use crate::session::{Halt, Need, Session};
 use crate::waits::RequestKind;
 
@@ -66,6 +66,13 @@ impl Program {
     }
 }
 
+/// Whether `edit` may change its item; `None` if it is malformed.
+pub(crate) fn writes(edit: Edit<'_>) -> Option<bool> {
+    let (request, mut writes) = (Request::Resp(RespRequest::Edit(edit)), false);
+    request.compile(RespReply::default(), &mut |step| writes |= step.writes()).ok()?;
+    Some(writes)
+}
+
 /// The read that `edit` needs, if it only reads.
 pub(super) fn wanted_by(edit: Edit<'_>) -> Option<Wanted> {
     let mut steps = Vec::new();
@@ -116,6 +123,19 @@ impl<B: Backend> Session<B> {
         self.count_read(key, value_len);
         answer.write(&answers.ok_or(Halt::Refused(RespError::TooLarge))?, self.output.bytes());
         Ok(())
+    }
+
+    /// The key of a command that only reads, and the way from its item to the reply.
+    pub(crate) fn compile_read<'a>(
+        &self,
+        request: RespRequest<'a>,
+        reply: RespReply,
+    ) -> Option<(&'a [u8], ReadForm)> {
+        let (request, mut program) = (Request::Resp(request), Program::default());
+        let (key, shape) = program.add(&request, reply, self.limits.item_len_max).ok()?;
+        let (name, shapes) = (RespName::of(b"read"), Shapes::One(shape));
+        let answer = EditReply { reply, name, shapes, reserved: None };
+        Some((key, ReadForm::Steps(program.steps, answer)))
     }
 
     /// Queues a command behind `MULTI`, or ends the transaction.
@@ -208,8 +228,7 @@ impl<B: Backend> Session<B> {
             if returns_values { self.expected_values_len(key, steps, len)? } else { 0 };
         answer.reserved = self.reserve(answer.len_max(values_len))?;
         self.propose_at_age(&command, since, || PendingReply::Edit(answer))?;
-        self.context.counters.cmd_set.add(1);
-        self.count_prefix(key, PrefixEvent::Set);
+        self.count_write(Kind::Store, key);
         Ok(())
     }
 

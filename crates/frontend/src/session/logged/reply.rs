@@ -1,0 +1,130 @@
+//! Answers the requests of a chain, or puts them back into the input.
+
+use std::task::{Context, Poll};
+
+use canary::Canary;
+use engine::{Backend, Item, Missing, Outcome, Unavailable, UnixMillis, Usage, inspect};
+use protocol::{MetaStatus, RespError};
+
+use crate::buffer::InputBuffer;
+use crate::pending::chain::{Chain, LinkReply, LoggedRead, ReadForm};
+use crate::pending::meta::{ReplyExtras, hit};
+use crate::pending::{WRONG_TYPE, is_wrong_type, unavailable};
+use crate::session::Session;
+
+impl<B: Backend> Session<B> {
+    /// Settles the read at the front of the chain, if all earlier requests are answered and its fate
+    /// is known. Returns whether it did.
+    pub(in crate::session) fn poll_chain(
+        &mut self,
+        cx: &mut Context<'_>,
+        input: &mut InputBuffer,
+    ) -> bool {
+        let polled = self.pending.chain_at_front().map(|chain| chain.poll_final(cx));
+        let Some(Poll::Ready(count)) = polled else { return false };
+        let Some(mut chain) = self.pending.chain.take() else { return false };
+        for (link, result) in std::iter::from_fn(|| chain.pop()).take(count) {
+            let result = self.pending.note(result, &*self.backend);
+            match link.reply {
+                LinkReply::Read(read) => self.answer_read(&read, result, link.reserved.len),
+                LinkReply::Write(reply) => {
+                    self.pending.answer(reply, result, &mut self.output, &self.context.counters);
+                }
+            }
+        }
+        if chain.is_broken() {
+            self.repeat(*chain, input);
+            return true;
+        }
+        while let Some((proposal, reply)) = chain.release_write() {
+            self.pending.push(proposal, reply);
+        }
+        self.pending.chain = (chain.len() != 0).then_some(chain);
+        true
+    }
+
+    /// Puts the requests of a broken chain in front of the input. Nothing is in flight then, so the
+    /// first of them takes the usual path.
+    fn repeat(&mut self, mut chain: Chain<B::Proposal>, input: &mut InputBuffer) {
+        let (mut requests, mut is_old) = (Vec::new(), self.old_len != 0);
+        while let Some((link, result)) = chain.pop() {
+            if let Ok(Outcome::Skipped { item_len: item_len @ 1.. }) = result {
+                self.logging.limits.note_item(item_len);
+            }
+            is_old |= link.standstills != self.context.shared.standstills.count();
+            requests.extend_from_slice(&link.request);
+        }
+        self.logging.limits.shrink();
+        self.parser = chain.parser;
+        self.repeated_len += requests.len();
+        self.old_len += if is_old { requests.len() } else { 0 };
+        input.prepend(requests);
+    }
+
+    fn answer_read(
+        &mut self,
+        read: &LoggedRead,
+        result: Result<Outcome, Unavailable>,
+        reserved_len: usize,
+    ) {
+        self.context.counters.cmd_meta.add(matches!(read.form, ReadForm::Meta { .. }).into());
+        let (item, at) = match result {
+            Ok(Outcome::Meta(found)) if Canary::ReadOvertaken.is_planted() => {
+                let late = self.find(&read.key, found.now, false).ok().and_then(Result::ok);
+                (Some(late.map_or(found.item, |(item, _)| item)), found.now)
+            }
+            Ok(Outcome::Meta(found)) => (Some(found.item), found.now),
+            Ok(Outcome::NotFound) => (None, UnixMillis::default()),
+            // A read changes nothing, so its outcome is never unknown.
+            Ok(_) | Err(Unavailable::OutcomeUnknown) => {
+                return self.fail_read(read, self.backend.outage().unwrap_or(Unavailable::Timeout));
+            }
+            Err(error) => return self.fail_read(read, error),
+        };
+        let item_len = item.as_ref().map_or(0, |item| item.key().len() + item.value().len());
+        self.logging.limits.note_item(u32::try_from(item_len).unwrap_or(u32::MAX));
+        self.logging.limits.grow(reserved_len);
+        self.send_read(read, item, at);
+    }
+
+    fn fail_read(&mut self, read: &LoggedRead, error: Unavailable) {
+        unavailable(error.into(), read.reply_to, &mut self.output, &self.context.counters);
+    }
+
+    /// Appends the reply for the item that the read has found at the time `at`.
+    fn send_read(&mut self, read: &LoggedRead, item: Option<Item>, at: UnixMillis) {
+        let LoggedRead { ref key, reply_to, ref form, is_use } = *read;
+        let value_len = item.as_ref().map(|item| item.value().len()).ok_or(Missing::Absent);
+        let output = &mut self.output;
+        match (form, item) {
+            (ReadForm::Value, Some(item)) if is_wrong_type(&item, reply_to) => {
+                return reply_to.error(WRONG_TYPE, output.bytes());
+            }
+            (ReadForm::Value, item) => {
+                match item {
+                    Some(item) => output.hit(reply_to, key, item),
+                    None => reply_to.miss(key, output.bytes()),
+                }
+                reply_to.end(output.bytes());
+            }
+            (ReadForm::Meta { reply, unless_cas }, Some(item)) => {
+                let shown = ReplyExtras::read(&item, Usage::default(), at);
+                hit(*reply, item, &shown, *unless_cas, output);
+            }
+            (ReadForm::Meta { reply, .. }, None) => {
+                reply.status(MetaStatus::En, key, output.bytes());
+            }
+            (ReadForm::Steps(steps, answer), item) => {
+                match inspect(item.as_ref(), steps, at, self.limits.item_len_max) {
+                    Some(answers) => answer.write(&answers, output.bytes()),
+                    None => answer.reply.refuse(RespError::TooLarge, output.bytes()),
+                }
+                // `EXISTS` and `TTL` count as no read.
+                if !is_use {
+                    return;
+                }
+            }
+        }
+        self.count_read(key, value_len);
+    }
+}
