@@ -1,9 +1,10 @@
 # Alerts for Prometheus, which scrapes each node at --metrics-listen or --admin-listen.
 #
-# The scrape interval must be 30 s or less. RaftcachedAllDown and RaftcachedNotWatched need a job that is
-# called `raftcached` and has only nodes: an agent that runs would hide that all nodes are down. If your job
-# has another name, change it there. The annotation `runbook` is the path of a page in raftcached's
-# repository, and below /usr/share/doc/raftcached.
+# The scrape interval must be 30 s or less. Each cluster, with all its shards, is one job, and every
+# alert has the label `job`. RaftcachedAllDown and RaftcachedNotWatched need jobs that are called
+# `raftcached` or `raftcached@NAME` and have only nodes: an agent that runs would hide that all
+# nodes are down. If your jobs have other names, change them there. The annotation `runbook` is the
+# path of a page in raftcached's repository, and below /usr/share/doc/raftcached.
 groups:
   # What users notice. The series of agents move with the leader, so these rules drop `instance` from
   # them. One failover is within a rate for less than the 75 s for which an alert waits.
@@ -158,7 +159,7 @@ groups:
   - name: raftcached
     rules:
       - alert: RaftcachedAllDown
-        expr: max by (job) (up{job="raftcached"}) == 0
+        expr: max by (job) (up{job=~"raftcached(@.+)?"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -167,7 +168,10 @@ groups:
           runbook: docs/operating/all-nodes-down.md
 
       - alert: RaftcachedNotWatched
-        expr: absent(up{job="raftcached"})
+        # No cluster has targets, or one has lost them within a day.
+        expr: >-
+          (absent(up{job="raftcached"}) unless on () up{job=~"raftcached(@.+)?"})
+          or (group by (job) (last_over_time(up{job=~"raftcached(@.+)?"}[1d])) unless on (job) up)
         for: 1m
         labels: {severity: critical}
         annotations:
