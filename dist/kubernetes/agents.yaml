@@ -38,6 +38,9 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "31212"
     spec:
+      # Applications on a tainted or full machine need an agent too: see docs/kubernetes.md.
+      #sessions tolerations: [{operator: Exists}]
+      #sessions priorityClassName: raftcached
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true

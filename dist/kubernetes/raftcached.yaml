@@ -5,7 +5,8 @@
 #
 # Applications connect to an agent (agents.yaml or application.yaml), or to `raftcached:11211`.
 #
-# Lines that begin with #disks, #secret or #certificates are variants. For disks and mutual TLS:
+# Lines that begin with #sessions, #disks, #secret or #certificates are variants.
+# For disks and mutual TLS:
 #
 #   sed 's/#disks //; s/#secret //; /INSECURE_PEERS/d' raftcached.yaml | kubectl apply -f -
 #
@@ -124,6 +125,7 @@ spec:
                   matchLabels: {app: raftcached}
       # The longest time that a node waits in its hook for another node to return.
       terminationGracePeriodSeconds: 3600
+      #sessions priorityClassName: raftcached
       # A service link would set RAFTCACHED_PORT to the address of the service.
       enableServiceLinks: false
       securityContext:
@@ -152,6 +154,7 @@ spec:
             - {name: RAFTCACHED_HEALTH_EXCLUDE, value: write}
             # MiB for items. If you change it, change `resources` as well.
             - {name: RAFTCACHED_MEMORY_LIMIT, value: "512"}
+            #sessions - {name: RAFTCACHED_SESSION_RESERVE, value: "50%"}
             - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
             #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/node.secret}
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}

@@ -35,6 +35,54 @@ secret: ""
 
 # Instead of `secret`: per-node certificates from the Secrets NAME-certificates and NAME-agent-certificate.
 certificates: false
+# With `certificates`: a CA issuer of cert-manager that issues them instead, such as {name: peers}.
+issuerRef: {}
+
+# Passwords for the clients of nodes and agents: see docs/helm.md. Set one of the three sources.
+auth:
+  enabled: false
+  # How memcached clients log in: sasl (binary protocol) or text. Redis clients work with both.
+  protocol: sasl
+  # Source 1: a Secret whose key `users` has lines `name:password`.
+  existingSecret: ""
+  # Source 2: a Secret with a bare password, and during a rotation the key `second-password`.
+  existingPasswordSecret: ""
+  existingSecretPasswordKey: memcached-password
+  # Source 3: a password, and another one during a rotation. Helm stores both with the release.
+  password: ""
+  secondPassword: ""
+  # The user of sources 2 and 3. A Redis client that sends only a password is the user `default`.
+  username: default
+
+# TLS for the clients of nodes and agents.
+tls:
+  enabled: false
+  # A Secret with the certificate, and the names of its keys. The defaults fit cert-manager.
+  existingSecret: ""
+  certFilename: tls.crt
+  certKeyFilename: tls.key
+  certCAFilename: ca.crt
+  # Whether clients need a certificate from the CA in certCAFilename.
+  authClients: false
+
+# Objects for the Prometheus Operator. `labels` are those by which your Prometheus selects them.
+metrics:
+  # The label `job` of the nodes. Default: raftcached@NAMESPACE/NAME.
+  jobName: ""
+  podMonitor:
+    enabled: false
+    # At most 30s, because the alerts need two samples a minute.
+    interval: 15s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+
+# The Service NAME, for clients without an agent: see docs/without-an-agent.md.
+service:
+  # Default: ClusterIP.
+  type: ""
+  annotations: {}
 
 # Whether an agent runs on every machine, for the applications there.
 agents: true
@@ -57,6 +105,7 @@ backup:
   # For a restore: suspends the CronJob, and starts the pod NAME-backup-reader with the files at /backups.
   reader: false
   # Further options of `raftcached backup`, and a Secret with their files, which is mounted at /secret.
+  # With `auth` or `tls`, backups need neither a password nor a CA here.
   extraArgs: []
   secret: ""
   resources: {}
@@ -66,6 +115,17 @@ backup:
 # A subchart that is rendered without access to the cluster needs one of the two.
 nameOverride: ""
 fullnameOverride: ""
+
+# Labels for all objects and pods.
+commonLabels: {}
+
+# Fields that replace the chart's own in all pods, such as {fsGroup: 1001}; {enabled: false} omits
+# all fields. The chart's own meet the Pod Security Standard `restricted`.
+podSecurityContext: {}
+containerSecurityContext: {}
+
+# No pod calls the Kubernetes API, so this may be false. Default: as the service account says.
+automountServiceAccountToken: null
 
 # For the pods of nodes and agents.
 imagePullPolicy: IfNotPresent
@@ -80,6 +140,8 @@ serviceAccountName: ""
 # over zones.
 affinity: {}
 extraEnv: []
+extraVolumeMounts: []
+extraVolumes: []
 nodeSelector: {}
 resources: {}
 tolerations: []
@@ -88,10 +150,15 @@ topologySpreadConstraints: []
 # For the pods of agents. They have their own values, because every machine with applications needs an agent.
 agentAffinity: {}
 agentExtraEnv: []
+agentExtraVolumeMounts: []
+agentExtraVolumes: []
 agentNodeSelector: {}
+# Default: priorityClassName.
+agentPriorityClassName: ""
 agentResources: {}
 agentTolerations: []
 
 # Of a parent chart's global values, these are used: imageRegistry (for images that name no registry),
-# imagePullSecrets and storageClass. The value `enabled` is accepted for the parent's `condition`.
+# imagePullSecrets, storageClass, and compatibility.openshift.adaptSecurityContext (auto or force).
+# The value `enabled` is accepted for the parent's `condition`.
 global: {}

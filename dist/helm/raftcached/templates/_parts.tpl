@@ -40,13 +40,28 @@ a change of `replicas` above three restarts no node. */}}
 {{- if and $registry (not (regexMatch "^([^/]*[.:][^/]*|localhost)/" (last .))) }}{{ $registry }}/{{ end }}{{ last . }}
 {{- end -}}
 
+{{/* The labels of an object, from the chart's context and the value of `app`. */}}
+{{- define "raftcached.labels" -}}
+{{- merge (dict "app" (last .)) ((first .).Values.commonLabels | default dict) | toJson -}}
+{{- end -}}
+
+{{/* The labels of a pod, from the values and the labels that selectors need. */}}
+{{- define "raftcached.pod-labels" -}}
+{{- $values := first . -}}
+{{- merge (last .) ($values.podLabels | default dict) ($values.commonLabels | default dict) | toJson -}}
+{{- end -}}
+
 {{/* The metadata of a pod, from the values and the labels that selectors need. */}}
 {{- define "raftcached.pod-metadata" -}}
-{{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "31212" -}}
-labels:
-  {{- merge (last .) ((first .).podLabels | default dict) | toYaml | nindent 2 }}
+{{- $own := dict "prometheus.io/scrape" "true" "prometheus.io/port" "31212" -}}
+{{- if and ((first .).auth).enabled ((first .).auth).existingPasswordSecret -}}
+{{- /* Beside an init container, each `kubectl exec` would print a line before the verdict. */ -}}
+{{- $container := hasKey (last .) "raftcached-agent" | ternary "agent" "raftcached" -}}
+{{- $_ := set $own "kubectl.kubernetes.io/default-container" $container -}}
+{{- end -}}
+labels: {{ include "raftcached.pod-labels" . }}
 annotations:
-  {{- merge (dict) ((first .).podAnnotations | default dict) $scrape | toYaml | nindent 2 }}
+  {{- merge (dict) ((first .).podAnnotations | default dict) $own | toYaml | nindent 2 }}
 {{- end -}}
 
 {{/* The optional fields of a pod, from the values and the fields that differ between nodes and agents. */}}
@@ -58,6 +73,9 @@ annotations:
 {{- end -}}
 {{- $shared := dict "imagePullSecrets" (uniq $secrets) "priorityClassName" $values.priorityClassName "serviceAccountName" $values.serviceAccountName -}}
 enableServiceLinks: false
+{{- if kindIs "bool" $values.automountServiceAccountToken }}
+automountServiceAccountToken: {{ $values.automountServiceAccountToken }}
+{{- end }}
 {{- range $field, $value := merge (last .) $shared }}
 {{- if $value }}
 {{ toYaml (dict $field $value) }}
@@ -78,10 +96,34 @@ preferredDuringSchedulingIgnoredDuringExecution:
 {{- end }}
 {{- end -}}
 
+{{/* A security context, from the chart's context, the default fields and the user's fields. */}}
+{{- define "raftcached.security" -}}
+{{- $top := first . -}}
+{{- $fields := index . 1 -}}
+{{- range $field, $value := last . -}}
+{{- $_ := set $fields $field $value -}}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $fields $field }}{{ end -}}
+{{- end -}}
+{{- $adapt := ((($top.Values.global).compatibility).openshift).adaptSecurityContext | toString -}}
+{{- $isOpenShift := $top.Capabilities.APIVersions.Has "security.openshift.io/v1" -}}
+{{- if or (eq $adapt "force") (and (eq $adapt "auto") $isOpenShift) -}}
+{{- $fields = omit $fields "fsGroup" "runAsUser" "runAsGroup" -}}
+{{- end -}}
+{{- dig "enabled" true $fields | ternary (omit $fields "enabled") dict | toYaml -}}
+{{- end -}}
+
+{{/* The security context of a pod, from the chart's context and whether it may have a disk. */}}
+{{- define "raftcached.pod-security" -}}
+{{- $fields := dict "runAsNonRoot" true "fsGroup" 11211 -}}
+{{- $_ := set $fields "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- if last . }}{{ $_ := set $fields "fsGroupChangePolicy" "OnRootMismatch" }}{{ end -}}
+{{- include "raftcached.security" (list (first .) $fields (first .).Values.podSecurityContext) -}}
+{{- end -}}
+
 {{- define "raftcached.container-security" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities: {drop: [ALL]}
+{{- $fields := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true -}}
+{{- $_ := set $fields "capabilities" (dict "drop" (list "ALL")) -}}
+{{- include "raftcached.security" (list . $fields .Values.containerSecurityContext) -}}
 {{- end -}}
 
 {{/* The storageClassName of a shard, from the chart's context and the shard's name. A StatefulSet that exists
@@ -136,9 +178,7 @@ ignores the global class, because Kubernetes refuses to change it. */}}
 {{- if gt (len $longest) 52 -}}
 {{- fail (printf "%s has more than the 52 characters that a StatefulSet may have: set fullnameOverride" $longest) -}}
 {{- end -}}
-{{- if and .Values.secret .Values.certificates -}}
-{{- fail "secret and certificates exclude each other: set one of them" -}}
-{{- end -}}
+{{- include "raftcached.check-access" . -}}
 {{- /* A release that already runs with this memory stays upgradable, and an expanded volume counts. */ -}}
 {{- $memory := int .Values.memory -}}
 {{- $running := toJson (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}

@@ -1,11 +1,13 @@
 {{- if .Values.agents }}
 {{- $base := include "raftcached.name" . }}
+{{- $access := include "raftcached.access" (list . "") | fromYaml }}
+{{- $image := .Values.agentImage | default .Values.image }}
 {{- $name := printf "%s-agent" $base -}}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
 spec:
   internalTrafficPolicy: Local
   selector: {app: {{ $name }}}
@@ -19,7 +21,7 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: {{ $name }}
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
 spec:
   selector:
     matchLabels: {app: {{ $name }}}
@@ -31,14 +33,17 @@ spec:
       {{- include "raftcached.pod-metadata" (list .Values (dict "app" $name "raftcached-agent" "true")) | nindent 6 }}
     spec:
       {{- $own := dict "nodeSelector" .Values.agentNodeSelector "tolerations" .Values.agentTolerations "affinity" .Values.agentAffinity }}
+      {{- $_ := set $own "priorityClassName" .Values.agentPriorityClassName }}
       {{- include "raftcached.pod-fields" (list .Values $own) | nindent 6 }}
       securityContext:
-        runAsNonRoot: true
-        fsGroup: 11211
-        seccompProfile: {type: RuntimeDefault}
+        {{- include "raftcached.pod-security" (list $ false) | nindent 8 }}
+      {{- with include "raftcached.password-writer" (list $ $image) }}
+      initContainers:
+        {{- nindent 8 . }}
+      {{- end }}
       containers:
         - name: agent
-          image: {{ include "raftcached.image" (list .Values (.Values.agentImage | default .Values.image)) }}
+          image: {{ include "raftcached.image" (list .Values $image) }}
           imagePullPolicy: {{ .Values.imagePullPolicy | default "IfNotPresent" }}
           args: [agent]
           env:
@@ -52,14 +57,7 @@ spec:
             - {name: RAFTCACHED_HEALTH_EXCLUDE, value: write}
             # The service still sends connections to a pod for a moment after it was told to end.
             - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
-            {{- if .Values.certificates }}
-            - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
-            - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
-            - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
-            {{- else if .Values.secret }}
-            - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret}
-            {{- end }}
-            {{- with .Values.agentExtraEnv }}
+            {{- with concat $access.env (.Values.agentExtraEnv | default list) }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
@@ -87,23 +85,12 @@ spec:
             timeoutSeconds: 3
           securityContext:
             {{- include "raftcached.container-security" . | nindent 12 }}
-          {{- if .Values.certificates }}
+          {{- with concat $access.volumeMounts (.Values.agentExtraVolumeMounts | default list) }}
           volumeMounts:
-            - {name: certificates, mountPath: /certificates, readOnly: true}
-          {{- else if .Values.secret }}
-          volumeMounts:
-            - {name: secret, mountPath: /secret, readOnly: true}
+            {{- toYaml . | nindent 12 }}
           {{- end }}
-      {{- if .Values.certificates }}
+      {{- with concat $access.volumes (.Values.agentExtraVolumes | default list) }}
       volumes:
-        - {name: certificates, secret: {secretName: {{ $name }}-certificate, defaultMode: 0440}}
-      {{- else if .Values.secret }}
-      volumes:
-        # Only this key, because the holder of node.secret can be any node.
-        - name: secret
-          secret:
-            secretName: {{ .Values.secret | quote }}
-            defaultMode: 0440
-            items: [{key: agent.secret, path: agent.secret}]
+        {{- toYaml . | nindent 8 }}
       {{- end }}
 {{- end }}

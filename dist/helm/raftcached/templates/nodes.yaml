@@ -6,8 +6,15 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
+  {{- with (.Values.service).annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- with (.Values.service).type }}
+  type: {{ . }}
+  {{- end }}
   selector: {app: {{ $name }}}
   ports:
     - {name: memcached, port: 11211, targetPort: memcached}
@@ -16,13 +23,14 @@ spec:
     {{- end }}
 {{- range $number := $shards }}
 {{- $name := include "raftcached.shard" (list $base $number) }}
+{{- $access := include "raftcached.access" (list $ $name) | fromYaml }}
 ---
 # Gives each node a name that stays. Nodes must find each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-nodes
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -36,7 +44,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-ready
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
 spec:
   clusterIP: None
   selector: {app: {{ $name }}}
@@ -47,7 +55,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ $name }}
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
 spec:
   podSelector:
     matchLabels: {app: {{ $name }}}
@@ -73,7 +81,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
 spec:
   maxUnavailable: 1
   selector:
@@ -83,7 +91,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {app: {{ $name }}}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ $.Values.replicas }}
@@ -113,10 +121,11 @@ spec:
       {{- $own := dict "nodeSelector" $.Values.nodeSelector "tolerations" $.Values.tolerations "affinity" $affinity }}
       {{- include "raftcached.pod-fields" (list $.Values $own) | nindent 6 }}
       securityContext:
-        runAsNonRoot: true
-        fsGroup: 11211
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        {{- include "raftcached.pod-security" (list $ true) | nindent 8 }}
+      {{- with include "raftcached.password-writer" (list $ $.Values.image) }}
+      initContainers:
+        {{- nindent 8 . }}
+      {{- end }}
       containers:
         - name: raftcached
           image: {{ include "raftcached.image" (list $.Values $.Values.image) }}
@@ -145,15 +154,7 @@ spec:
             {{- with $.Values.reserve }}
             - {name: RAFTCACHED_RESERVE, value: {{ join "," . | quote }}}
             {{- end }}
-            {{- if $.Values.certificates }}
-            - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
-            - {name: RAFTCACHED_PEER_CERT, value: /certificates/$(RAFTCACHED_NAME).crt}
-            - {name: RAFTCACHED_PEER_KEY, value: /certificates/$(RAFTCACHED_NAME).key}
-            {{- else if $.Values.secret }}
-            - {name: RAFTCACHED_SECRET_FILE, value: /secret/node.secret}
-            {{- else }}
-            - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
-            {{- end }}
+            {{- toYaml $access.env | nindent 12 }}
             {{- if $.Values.disk }}
             - {name: RAFTCACHED_DATA_DIR, value: /data}
             {{- end }}
@@ -220,27 +221,19 @@ spec:
                     done > /dev/null
           {{- end }}
           securityContext:
-            {{- include "raftcached.container-security" . | nindent 12 }}
+            {{- include "raftcached.container-security" $ | nindent 12 }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
-            {{- if $.Values.certificates }}
-            - {name: certificates, mountPath: /certificates, readOnly: true}
-            {{- else if $.Values.secret }}
-            - {name: secret, mountPath: /secret, readOnly: true}
+            {{- with concat $access.volumeMounts ($.Values.extraVolumeMounts | default list) }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
             {{- if $.Values.disk }}
             - {name: data, mountPath: /data}
             {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
-        {{- if $.Values.certificates }}
-        - {name: certificates, secret: {secretName: {{ $base }}-certificates, defaultMode: 0440}}
-        {{- else if $.Values.secret }}
-        - name: secret
-          secret:
-            secretName: {{ $.Values.secret | quote }}
-            defaultMode: 0440
-            items: [{key: node.secret, path: node.secret}]
+        {{- with concat $access.volumes ($.Values.extraVolumes | default list) }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   {{- if $.Values.disk }}
   volumeClaimTemplates:
