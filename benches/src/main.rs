@@ -19,6 +19,7 @@
 mod agents;
 mod application;
 mod cache;
+mod ceiling;
 mod cluster;
 mod compare;
 mod contest;
@@ -31,7 +32,9 @@ mod hits;
 mod instructions;
 mod interrupt;
 mod java;
+mod losses;
 mod memory;
+mod multi_get;
 mod network;
 mod network_disk;
 mod options;
@@ -41,7 +44,6 @@ mod redis;
 mod redis_port;
 mod rejoin;
 mod restart;
-mod sentinel;
 mod sick;
 mod snapshot;
 mod summary;
@@ -126,7 +128,9 @@ fn measure(
         Part::Agents => show("agents", &agents::run(options)?, true),
         Part::Redis => show("redis", &redis::run(options)?, true),
         Part::RedisPort => show("redis-port", &redis_port::run(options)?, true),
-        Part::Sentinel => show("sentinel", &sentinel::run(options)?, true),
+        Part::Losses => show("losses", &losses::run(options)?, true),
+        Part::Ceiling => show("ceiling", &ceiling::run(options)?, true),
+        Part::MultiGet => show("multi-get", &multi_get::run(options)?, true),
         Part::Network => network::run(options)?.iter().try_for_each(|it| show(&it.title, it, true)),
         Part::Hits if options.workloads.is_empty() => show("hits", &hits::run(options)?, true),
         Part::Hits => show("session-reserve", &hits::session_reserve::run(options)?, true),

@@ -1,7 +1,7 @@
 //! A simulated network disk with a real file system.
 //!
 //! ```text
-//!   ext4 ──▶ loop device ──▶ FUSE file ──▶ a thread that delays each reply ──▶ image in memory
+//!   ext4 or XFS ──▶ loop device ──▶ FUSE file ──▶ a thread that delays replies ──▶ image in memory
 //! ```
 //!
 //! Its limits are those of a cloud's default volume: 125 MB/s and 3,000 requests a second.
@@ -31,6 +31,12 @@ pub(crate) struct NetworkDisk {
     shared: Arc<Shared>,
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum FileSystem {
+    Ext4,
+    Xfs,
+}
+
 #[derive(Default)]
 struct Shared {
     /// Zero turns all limits off.
@@ -40,13 +46,17 @@ struct Shared {
 
 impl NetworkDisk {
     /// Creates a disk without any delay. Needs root, `/dev/fuse` and loop devices.
-    pub(crate) fn create() -> Result<Self> {
+    pub(crate) fn create(file_system: FileSystem) -> Result<Self> {
+        let (mkfs, force, mount_options) = match file_system {
+            FileSystem::Ext4 => ("mkfs.ext4", "-F", "loop,noinit_itable"),
+            FileSystem::Xfs => ("mkfs.xfs", "-f", "loop"),
+        };
         let directory = tempfile::tempdir_in("/dev/shm").context("a directory in /dev/shm")?;
         let [image, exported, mount] =
             ["image", "exported", "mount"].map(|name| directory.path().join(name));
         let disk = Self { directory, shared: Arc::default() };
         File::create(&image)?.set_len(LEN)?;
-        run_tool(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
+        run_tool(Command::new(mkfs).args(["-q", force]).arg(&image))?;
         let file = ExportedFile::mount(&image, &exported)?;
         let shared = Arc::clone(&disk.shared);
         std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
@@ -55,9 +65,7 @@ impl NetworkDisk {
             }
         })?;
         fs::create_dir(&mount)?;
-        run_tool(
-            Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(&exported).arg(&mount),
-        )?;
+        run_tool(Command::new("mount").args(["-o", mount_options]).arg(&exported).arg(&mount))?;
         let device = run_tool(Command::new("findmnt").args(["-n", "-o", "SOURCE"]).arg(&mount))?;
         // Only with direct I/O does a loop device have several requests in flight.
         run_tool(Command::new("losetup").args(["--direct-io=on", device.trim()]))?;

@@ -15,8 +15,14 @@ use crate::pages::stores::{OURS, RELEASED};
 /// What is measured; each part starts and stops its own processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
-    /// Real pages between zones, beside Valkey and memcached
+    /// Real pages between zones, beside Redis and memcached
     Pages,
+    /// The pause and the lost writes when the leader fails, beside Redis with Sentinel
+    Losses,
+    /// The most pages a second of a connection, an agent and a shard
+    Ceiling,
+    /// The round trips of a large get through an agent
+    MultiGet,
     /// Real pages at round trips and syncs from 0.1 to 20 ms
     Sweep,
     /// A PHP page with the leader in the application's zone, and elsewhere
@@ -35,8 +41,6 @@ pub(crate) enum Part {
     Redis,
     /// `SCAN` and `FLUSHDB`, beside Redis with `WAIT 1`
     RedisPort,
-    /// The pause after a kill and the writes lost in a partition, beside Redis with Sentinel
-    Sentinel,
     /// Sets and gets between machines, beside a Redis with two replicas and `WAIT 1`
     Network,
     /// Reads that a full cache answers, beside a memcached with the same memory
@@ -144,12 +148,17 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", default_value_t = 300, value_parser = clap::value_parser!(u32).range(10..))]
     pub(crate) rate: u32,
 
+    /// Pages per second on shared connections; the part `ceiling` begins its search there
+    #[arg(long, value_name = "N", default_value_t = 500,
+          value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
+    pub(crate) shared_rate: u32,
+
     /// Items in the parts `restart` and `instructions`; --quick takes fewer
     #[arg(long, value_name = "N", default_value_t = 10_000_000)]
     pub(crate) items: usize,
 
-    /// A released build of raftcached, which the parts `pages`, `sweep`, `snapshot`, `restart` and
-    /// `instructions` measure too
+    /// A released build of raftcached, which the parts `pages`, `losses`, `ceiling`, `multi-get`,
+    /// `sweep`, `snapshot`, `restart` and `instructions` measure too
     #[arg(long, value_name = "FILE")]
     pub(crate) released: Option<PathBuf>,
 
@@ -157,13 +166,9 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE", env = "MEMCACHED_BIN", default_value = "memcached")]
     pub(crate) memcached: PathBuf,
 
-    /// The redis-server binary; where there is none, its part is left out
+    /// The redis-server or valkey-server binary; where there is none, Redis is left out
     #[arg(long, value_name = "FILE", env = "REDIS_BIN", default_value = "redis-server")]
     pub(crate) redis: PathBuf,
-
-    /// The valkey-server binary, with TLS; where there is none, the part `pages` leaves it out
-    #[arg(long, value_name = "FILE", env = "VALKEY_BIN", default_value = "valkey-server")]
-    pub(crate) valkey: PathBuf,
 
     /// The etcd binary; where there is none, raftcached's durable sets are measured alone
     #[arg(long, value_name = "FILE", env = "ETCD_BIN", default_value = "etcd")]
@@ -199,11 +204,6 @@ impl Options {
     /// Whether Redis is installed. Says so if it is not.
     pub(crate) fn has_redis(&self) -> bool {
         is_installed("Redis", &self.redis)
-    }
-
-    /// Whether Valkey is installed. Says so if it is not.
-    pub(crate) fn has_valkey(&self) -> bool {
-        is_installed("Valkey", &self.valkey)
     }
 
     /// This build and that of `--released`, with their names in tables.

@@ -1,12 +1,15 @@
-//! Part `pages`: the latency and the CPU time of real pages in README's deployment, beside Valkey
+//! Part `pages`: the latency and the CPU time of real pages in README's deployment, beside Redis
 //! and memcached.
 
+mod browser;
+mod cases;
 pub(crate) mod crowd;
 pub(crate) mod page;
+mod program;
 mod report;
+pub(crate) mod rivals;
 pub(crate) mod stores;
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,11 +17,11 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::Bed;
 use serde::Serialize;
 
+use self::cases::Load;
 use self::crowd::{Crowd, Latency};
-use self::page::Page;
-use self::stores::{Deployment, Durability, Rival, Way};
+use self::rivals::{Redis, Rival};
+use self::stores::{Deployment, Durability, Way};
 use crate::options::Options;
-use crate::summary::median;
 use crate::{cpu, interrupt};
 
 /// The figures of all cases.
@@ -28,20 +31,13 @@ pub(crate) struct Pages {
     date: String,
     /// The versions of the other systems.
     versions: String,
-    rate: u32,
-    cases: Vec<Case>,
-}
-
-#[derive(Debug, Serialize)]
-struct Case {
-    durability: Durability,
-    page: Page,
-    /// raftcached comes first.
-    rows: Vec<Row>,
+    tables: Vec<(Durability, Vec<Row>)>,
 }
 
 #[derive(Debug, Serialize)]
 struct Row {
+    load: String,
+    rate: u32,
     way: &'static str,
     rounds: Vec<Round>,
 }
@@ -65,53 +61,65 @@ pub(crate) fn run(options: &Options) -> Result<Pages> {
         ensure!(!options.assert, "the part pages needs root");
         return Ok(Pages::default());
     }
-    let mut cases = Vec::new();
+    let mut tables = Vec::new();
     for durability in [Durability::Fsync, Durability::Os, Durability::Memory] {
-        let name = |page: &Page| format!("{}-{}", durability.name(), page.name.to_lowercase());
-        let pages: Vec<_> = Page::ALL.into_iter().filter(|it| options.selects(&name(it))).collect();
-        if pages.is_empty() {
+        let cases = cases::selected(options, durability);
+        if cases.is_empty() {
             continue;
         }
-        let directory = tempfile::tempdir().context("creating a directory for logs")?;
         let start = |build| Deployment::start(&build, durability, 1, "");
         let ours = options.builds()?.into_iter().map(start).collect::<Result<Vec<_>>>()?;
-        let mut rivals = Vec::new();
-        if options.has_valkey() {
-            rivals.push(Rival::valkey(options, &options.valkey, directory.path(), durability)?);
+        // Beside an earlier build, other systems would only lengthen the time between turns.
+        let rivals =
+            if options.released.is_some() { Vec::new() } else { rivals(options, durability)? };
+        let ways = ours.iter().map(|it| &it.way).chain(rivals.iter().map(|it| &it.way));
+        let (ways, mut rows) = (ways.collect::<Vec<_>>(), Vec::new());
+        for case in cases {
+            eprintln!("{}", case.name);
+            rows.extend(alternate(options, &ways, &case.loads).context(case.name)?);
         }
-        if durability == Durability::Memory {
-            rivals.push(Rival::memcached(options, directory.path()).context("starting memcached")?);
-        }
-        for page in pages {
-            eprintln!("{}", name(&page));
-            let ways = ours.iter().map(|it| &it.way).chain(rivals.iter().flat_map(|it| &it.ways));
-            let ways: Vec<_> = ways.filter(|way| way.suits(page)).collect();
-            let rows = alternate(options, &ways, page).with_context(|| name(&page))?;
-            cases.push(Case { durability, page, rows });
-        }
+        tables.push((durability, rows));
         ours.into_iter().try_for_each(Deployment::finish)?;
     }
-    ensure!(!cases.is_empty(), "no case matches {:?}: try fsync-php or memory", options.cases);
-    let pages = Pages {
-        machine: cpu::machine()?,
-        date: cpu::date()?,
-        versions: versions(options),
-        rate: options.rate,
-        cases,
-    };
+    ensure!(!tables.is_empty(), "no case matches {:?}: try fsync-php or memory", options.cases);
+    let (machine, date) = (cpu::machine()?, cpu::date()?);
+    let pages = Pages { machine, date, versions: versions(options), tables };
     options.results.as_ref().map_or(Ok(()), |directory| pages.write(directory))?;
     Ok(pages)
 }
 
-fn alternate(options: &Options, ways: &[&Way], page: Page) -> Result<Vec<Row>> {
-    let mut rows: Vec<_> = ways.iter().map(|it| Row { way: it.name, rounds: Vec::new() }).collect();
-    for round in 0..options.rounds {
-        for (way, row) in ways.iter().zip(&mut rows) {
-            let crowd = Crowd::new(page, options.rate, round);
-            row.rounds.push(measure(way, crowd, options.rounds().length).context(way.name)?);
+fn rivals(options: &Options, durability: Durability) -> Result<Vec<Rival>> {
+    let like =
+        Redis::ALL.into_iter().filter(|it| it.durability == durability && options.has_redis());
+    let memcached = (durability == Durability::Memory).then(|| Rival::memcached(options));
+    like.map(|redis| Rival::redis(&options.redis, redis)).chain(memcached).collect()
+}
+
+fn alternate(options: &Options, ways: &[&Way], loads: &[Load]) -> Result<Vec<Row>> {
+    let (mut turns, length) = (Vec::new(), options.rounds().length);
+    for load @ Load { title, crowd, program, .. } in loads {
+        for way in ways.iter().filter(|way| load.suits(way)) {
+            let running = program.map(|program| program.start(*crowd, way)).transpose()?;
+            let row = Row { load: title.clone(), rate: crowd.rate, way: way.name, rounds: vec![] };
+            turns.push((load, *way, running, row));
         }
     }
-    Ok(rows)
+    for seed in 0..options.rounds.into() {
+        for (load, store, running, row) in &mut turns {
+            let (crowd, way) =
+                running.as_ref().map_or((load.crowd, *store), |it| (it.crowd, &it.way));
+            let turn = || measure(way, Crowd { seed, ..crowd }, length).context(way.name);
+            row.rounds.push(match load.neighbours {
+                None => turn()?,
+                Some(others) => {
+                    let round = others.during(store, turn)?.1;
+                    let share = f64::from(crowd.rate) / f64::from(crowd.rate + others.rate);
+                    Round { cpu_us: share * round.cpu_us, ..round }
+                }
+            });
+        }
+    }
+    Ok(turns.into_iter().map(|(.., row)| row).collect())
 }
 
 fn measure(way: &Way, crowd: Crowd, length: Duration) -> Result<Round> {
@@ -131,22 +139,11 @@ fn measure(way: &Way, crowd: Crowd, length: Duration) -> Result<Round> {
 
 /// The first words that the other systems say about their versions.
 fn versions(options: &Options) -> String {
-    let programs = [
-        (&*options.valkey, "--version", 3),
-        (Path::new("haproxy"), "-v", 3),
-        (&options.memcached, "--version", 2),
-    ];
-    let versions = programs.into_iter().filter_map(|(program, option, words)| {
+    let programs = [(&options.redis, 3), (&options.memcached, 2)];
+    let versions = programs.into_iter().filter_map(|(program, words)| {
         let said =
-            String::from_utf8(Command::new(program).arg(option).output().ok()?.stdout).ok()?;
+            String::from_utf8(Command::new(program).arg("--version").output().ok()?.stdout).ok()?;
         Some(said.split_whitespace().take(words).collect::<Vec<_>>().join(" "))
     });
     versions.collect::<Vec<_>>().join(", ")
-}
-
-impl Row {
-    /// The median of a figure over all rounds.
-    fn median(&self, figure: impl Fn(&Round) -> f64) -> f64 {
-        median(self.rounds.iter().map(figure).collect())
-    }
 }

@@ -1,5 +1,4 @@
-//! Part `redis-port`: a scan and a flush of all keys, through an agent and beside
-//! Redis behind HAProxy.
+//! Part `redis-port`: a scan and a flush of all keys, through an agent and beside Redis.
 
 use std::fmt;
 use std::time::Instant;
@@ -11,7 +10,8 @@ use serde::Serialize;
 use crate::interrupt;
 use crate::options::Options;
 use crate::pages::page::{Page, Protocol};
-use crate::pages::stores::{Deployment, Durability, OURS, Rival, Way};
+use crate::pages::rivals::{Redis, Rival};
+use crate::pages::stores::{Deployment, Durability, OURS, Way};
 use crate::summary::median;
 
 /// One row for each figure, with the medians of Redis and raftcached.
@@ -28,11 +28,9 @@ pub(crate) fn run(options: &Options) -> Result<RedisPort> {
     if !Bed::is_possible() || !options.has_redis() {
         return Ok(table);
     }
-    let directory = tempfile::tempdir().context("creating a directory for logs")?;
-    let redis = Rival::valkey(options, &options.redis, directory.path(), Durability::Memory)?;
+    let redis = Rival::redis(&options.redis, Redis::WAITING)?;
     let ours = Deployment::start(&(OURS, options.raftcached_path()?), Durability::Memory, 1, "")?;
-    let proxied = redis.ways.first().context("no way to Redis")?;
-    let mut users = [User::connect(proxied)?, User::connect(&ours.way)?];
+    let mut users = [User::connect(&redis.way)?, User::connect(&ours.way)?];
     for keys in [100_000].into_iter().chain((!options.quick).then_some(1_000_000)) {
         users.iter_mut().try_for_each(|user| user.fill(keys))?;
         let name = |command| format!("{command} of {keys} keys, ms");
@@ -67,13 +65,12 @@ struct User {
 impl User {
     fn connect(way: &Way) -> Result<Self> {
         let port = way.ports_for(Page::SPRING).next().context("no Redis port")?;
-        let client = way.hosts.at(port.host, || Ok(RespClient::connect(port.address.port())?))?;
-        Ok(Self { protocol: port.protocol, client })
+        Ok(Self { protocol: port.protocol, client: way.connect(port)?.into() })
     }
 
     /// Sends one pipeline, and waits until two servers have it.
     fn write(&mut self, commands: &[String]) -> Result<()> {
-        let wait = (self.protocol == Protocol::Wait).then_some("WAIT 1 0");
+        let wait = (self.protocol == Protocol::Wait(1)).then_some("WAIT 1 0");
         let encode = |line: &str| RespClient::encode(&line.split(' ').collect::<Vec<_>>());
         let all: Vec<_> = commands.iter().map(String::as_str).chain(wait).map(encode).collect();
         self.client.send(&all.concat())?;

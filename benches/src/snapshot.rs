@@ -199,7 +199,7 @@ impl fmt::Display for Snapshots {
     }
 }
 
-const BULK: Crowd = Crowd { page: Page::RAILS, rate: 200, session_len: 20_000, seed: 1 };
+const BULK: Crowd = Crowd { session_len: 20_000, ..Crowd::new(Page::RAILS, 200, 1) };
 /// About the bytes of an item in a snapshot, beside its value.
 const OVERHEAD: usize = 50;
 const WINDOW: Duration = Duration::from_secs(5);

@@ -1,5 +1,6 @@
 //! From rounds to one line of the table: medians and ratios.
 
+use std::fmt;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -109,6 +110,28 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     match (lower, upper) {
         (Some(lower), Some(upper)) => f64::midpoint(lower, upper),
         _ => f64::NAN,
+    }
+}
+
+/// The median of a figure over all rounds, and its range, which shows the noise.
+pub(crate) struct Spread {
+    pub(crate) median: f64,
+    min: f64,
+    max: f64,
+}
+
+impl Spread {
+    pub(crate) fn of<T>(rounds: &[T], figure: impl Fn(&T) -> f64) -> Self {
+        let all: Vec<_> = rounds.iter().map(figure).collect();
+        let [min, max] = [f64::min, f64::max].map(|pick| all.iter().copied().fold(f64::NAN, pick));
+        Self { median: median(all), min, max }
+    }
+}
+
+impl fmt::Display for Spread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self { median, min, max }, digits) = (self, f.precision().unwrap_or_default());
+        write!(f, "{median:.digits$} ({min:.digits$} to {max:.digits$})")
     }
 }
 

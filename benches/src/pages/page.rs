@@ -2,24 +2,35 @@
 
 use std::time::{Duration, SystemTime};
 
+use anyhow::{Context, Result, ensure};
 use cluster_tests::RespClient;
 use rand::RngExt as _;
 use serde::Serialize;
+
+use super::browser::Browser;
 
 /// A logged-in request of one framework. Each step waits for the reply to the last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) struct Page {
     pub(crate) name: &'static str,
     pub(crate) steps: &'static [Step],
+    /// Whether each page opens a connection of its own.
+    pub(super) reconnects: bool,
+    pub(super) needs_redis: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) enum Step {
-    Connect,
+    /// The application does something else.
+    Work,
+    /// A whole page of a real application.
+    Visit,
     Get,
     Set,
     Lock,
     Unlock,
+    UnlockByScript,
+    SetInTransaction,
     GetValidity,
     SetValidity,
     CreateHash,
@@ -33,16 +44,16 @@ pub(crate) enum Step {
 pub(crate) enum Protocol {
     Text,
     Redis,
-    /// `WAIT 1` follows each write, in the same packet.
-    Wait,
-    /// The same with `WAITAOF 1 1`.
-    WaitAof,
+    /// `WAIT` for this many replicas follows each write, in the same packet.
+    Wait(usize),
+    Http,
+    FastCgi,
 }
 
 /// A request, and all replies that are right.
-pub(super) struct Exchange {
-    pub(super) request: Vec<u8>,
-    pub(super) replies: Vec<Vec<u8>>,
+struct Exchange {
+    request: Vec<u8>,
+    replies: Vec<Vec<u8>>,
 }
 
 /// One user's session, as the store must return it.
@@ -51,35 +62,59 @@ pub(super) struct Session {
     data: Vec<u8>,
     /// The time of the last access: Tomcat's validity record, or a field of Spring's hash.
     access: Vec<u8>,
+    /// The right replies to the command in flight.
+    replies: Vec<Vec<u8>>,
+    /// Set if a real application keeps the session.
+    browser: Option<Browser>,
 }
 
 impl Page {
-    pub(crate) const RAILS: Self = Self { name: "Rails", steps: &[Step::Get, Step::Set] };
-    pub(crate) const PHP: Self = Self {
-        name: "PHP",
-        steps: &[Step::Connect, Step::Lock, Step::Get, Step::Set, Step::Unlock],
-    };
-    pub(crate) const SPRING: Self = Self {
-        name: "Spring",
-        steps: &[
+    pub(crate) const RAILS: Self = Self::new("Rails", &[Step::Get, Step::Work, Step::Set]);
+    pub(crate) const EXPRESS: Self = Self::redis("Express", Self::RAILS.steps);
+    pub(crate) const PHP: Self =
+        Self::reconnecting("PHP", &[Step::Lock, Step::Get, Step::Work, Step::Set, Step::Unlock]);
+    pub(crate) const SPRING: Self = Self::redis(
+        "Spring",
+        &[
             Step::GetHash,
             Step::Exists,
+            Step::Work,
             Step::SetField,
             Step::Expire,
             Step::GetHash,
             Step::Exists,
         ],
-    };
+    );
+    pub(crate) const TRANSACTION: Self =
+        Self::redis("transaction", &[Step::Get, Step::Work, Step::SetInTransaction]);
+    pub(crate) const LOCK_SCRIPT: Self = Self::redis(
+        "lock script",
+        &[Step::Lock, Step::Get, Step::Work, Step::Set, Step::UnlockByScript],
+    );
+    pub(super) const VISIT: Self = Self::reconnecting("visit", &[Step::Visit]);
+    /// The pages whose users have a connection each.
     pub(crate) const ALL: [Self; 5] = [
-        Self { name: "Django", steps: &[Step::Connect, Step::Get] },
+        Self::reconnecting("Django", &[Step::Get]),
         Self::RAILS,
         Self::PHP,
-        Self {
-            name: "Tomcat",
-            steps: &[Step::Get, Step::GetValidity, Step::SetValidity, Step::Set],
-        },
+        Self::new(
+            "Tomcat",
+            &[Step::Get, Step::Work, Step::GetValidity, Step::SetValidity, Step::Set],
+        ),
         Self::SPRING,
     ];
+
+    const fn new(name: &'static str, steps: &'static [Step]) -> Self {
+        Self { name, steps, reconnects: false, needs_redis: false }
+    }
+
+    const fn reconnecting(name: &'static str, steps: &'static [Step]) -> Self {
+        Self { reconnects: true, ..Self::new(name, steps) }
+    }
+
+    const fn redis(name: &'static str, steps: &'static [Step]) -> Self {
+        Self { needs_redis: true, ..Self::new(name, steps) }
+    }
 
     /// The steps that store what this page reads.
     pub(super) fn login(self) -> impl Iterator<Item = Step> {
@@ -87,6 +122,7 @@ impl Page {
             (Step::Get, Step::Set),
             (Step::GetValidity, Step::SetValidity),
             (Step::GetHash, Step::CreateHash),
+            (Step::Visit, Step::Visit),
         ];
         pairs.into_iter().filter(|(read, _)| self.steps.contains(read)).map(|(_, write)| write)
     }
@@ -94,7 +130,7 @@ impl Page {
     /// The time of the round trips and syncs alone: one round trip for a read, and two and a sync
     /// for a write.
     pub(crate) fn limit_ms(self, round_trip_ms: f64, sync_ms: f64) -> f64 {
-        let remote = self.steps.iter().filter(|step| **step != Step::Connect);
+        let remote = self.steps.iter().filter(|step| **step != Step::Work);
         let write_ms = 2.0 * round_trip_ms + sync_ms;
         remote.map(|step| if step.is_write() { write_ms } else { round_trip_ms }).sum()
     }
@@ -102,45 +138,90 @@ impl Page {
 
 impl Step {
     pub(crate) fn is_write(self) -> bool {
-        !matches!(
-            self,
-            Self::Connect | Self::Get | Self::GetValidity | Self::GetHash | Self::Exists
-        )
+        !matches!(self, Self::Work | Self::Get | Self::GetValidity | Self::GetHash | Self::Exists)
     }
 }
 
 impl Session {
     pub(super) fn new(len: usize) -> Self {
         let key = format!("sess:{:032x}", rand::random::<u128>());
-        Self { key, data: vec![0; len], access: vec![0; ACCESS_LEN] }
+        Self {
+            key,
+            data: vec![0; len],
+            access: vec![0; ACCESS_LEN],
+            replies: Vec::new(),
+            browser: None,
+        }
+    }
+
+    /// The request of a step. A real application is asked to work for the time `work`.
+    pub(super) fn request(
+        &mut self,
+        step: Step,
+        protocol: Protocol,
+        work: Duration,
+    ) -> Result<Vec<u8>> {
+        match protocol {
+            Protocol::Http => Ok(self.browser.get_or_insert_default().http(work)),
+            Protocol::FastCgi => self.browser.get_or_insert_default().fast_cgi(work),
+            Protocol::Text | Protocol::Redis | Protocol::Wait(_) => {
+                let exchange =
+                    self.exchange(step, protocol).context("the protocol lacks a step")?;
+                self.replies = exchange.replies;
+                Ok(exchange.request)
+            }
+        }
+    }
+
+    /// Takes the reply from the front of `input` if it is complete, and returns the store's part
+    /// of the time `elapsed`.
+    ///
+    /// # Errors
+    ///
+    /// If the reply is an error, a miss or stale.
+    pub(super) fn accept(
+        &mut self,
+        input: &mut &[u8],
+        elapsed: Duration,
+    ) -> Result<Option<Duration>> {
+        if let Some(browser) = &mut self.browser {
+            return browser.accept(input);
+        }
+        if let Some(rest) = self.replies.iter().find_map(|right| input.strip_prefix(&right[..])) {
+            *input = rest;
+            return Ok(Some(elapsed));
+        }
+        let may_be_right = self.replies.iter().any(|right| right.starts_with(input));
+        ensure!(may_be_right, "a wrong reply: \"{:.120}\"", input.escape_ascii().to_string());
+        Ok(None)
     }
 
     /// The next command, which changes the session if it writes; `None` if the protocol has none.
-    pub(super) fn exchange(&mut self, step: Step, protocol: Protocol) -> Option<Exchange> {
-        if matches!(step, Step::Set | Step::CreateHash) {
+    fn exchange(&mut self, step: Step, protocol: Protocol) -> Option<Exchange> {
+        if matches!(step, Step::Set | Step::SetInTransaction | Step::CreateHash) {
             rand::rng().fill(&mut self.data[..]);
         } else if matches!(step, Step::SetValidity | Step::SetField) {
             rand::rng().fill(&mut self.access[..]);
         }
-        let (key, value) = if matches!(step, Step::Lock | Step::Unlock) {
+        let (key, value) = if matches!(step, Step::Lock | Step::Unlock | Step::UnlockByScript) {
             (format!("lock:{}", self.key), &b"1"[..])
         } else if matches!(step, Step::GetValidity | Step::SetValidity) {
             (format!("validity:{}", self.key), &self.access[..])
         } else {
             (self.key.clone(), &self.data[..])
         };
-        let (wait, head): (&[&str], _) = match protocol {
-            Protocol::Text => return text(step, &key, value),
-            Protocol::Wait if step.is_write() => (&["WAIT", "1", "0"], ""),
-            Protocol::WaitAof if step.is_write() => (&["WAITAOF", "1", "1", "0"], "*2\r\n:1\r\n"),
-            Protocol::Redis | Protocol::Wait | Protocol::WaitAof => {
-                return self.redis(step, key.as_bytes(), value);
-            }
-        };
-        let Exchange { request, replies } = self.redis(step, key.as_bytes(), value)?;
-        let reply = |replicas| [replies.concat(), format!("{head}:{replicas}\r\n").into()].concat();
-        let request = [request, RespClient::encode(wait)].concat();
-        Some(Exchange { request, replies: vec![reply(1), reply(2)] })
+        if protocol == Protocol::Text {
+            return text(step, &key, value);
+        }
+        let Exchange { mut request, mut replies } = self.redis(step, key.as_bytes(), value)?;
+        if let Protocol::Wait(count) = protocol
+            && step.is_write()
+        {
+            request.extend(RespClient::encode(&["WAIT", &count.to_string(), "0"]));
+            let reply = |replicas| [replies.concat(), format!(":{replicas}\r\n").into()].concat();
+            replies = (count..=2).map(reply).collect();
+        }
+        Some(Exchange { request, replies })
     }
 
     fn redis(&self, step: Step, key: &[u8], value: &[u8]) -> Option<Exchange> {
@@ -148,13 +229,20 @@ impl Session {
             Some(Exchange { request: RespClient::encode(words), replies: vec![reply.to_vec()] })
         };
         match step {
-            Step::Connect => None,
+            Step::Work | Step::Visit => None,
             Step::Get | Step::GetValidity => {
                 ask(&[b"GET", key], &block(&format!("${}", value.len()), value))
             }
             Step::Set | Step::SetValidity => ask(&[b"SETEX", key, b"1800", value], OK),
             Step::Lock => ask(&[b"SET", key, value, b"NX", b"EX", b"30"], OK),
             Step::Unlock => ask(&[b"DEL", key], ONE),
+            Step::UnlockByScript => ask(&[b"EVALSHA", UNLOCK, b"1", key, value], ONE),
+            Step::SetInTransaction => {
+                let commands: [&[&[u8]]; 4] =
+                    [&[b"MULTI"], &[b"SET", key, value], &[b"EXPIRE", key, b"1800"], &[b"EXEC"]];
+                let replies = vec![[OK, b"+QUEUED\r\n+QUEUED\r\n*2\r\n", OK, ONE].concat()];
+                Some(Exchange { request: commands.map(RespClient::encode).concat(), replies })
+            }
             Step::CreateHash => ask(&[b"HMSET", key, CONTEXT, value, ACCESS, &self.access], OK),
             Step::Exists => ask(&[b"EXISTS", key], ONE),
             Step::SetField => ask(&[b"HMSET", key, ACCESS, &self.access], OK),
@@ -185,7 +273,10 @@ fn text(step: Step, key: &str, value: &[u8]) -> Option<Exchange> {
         }
         Step::Lock => (block(&format!("add {key} 0 30 {len}"), value), "STORED\r\n".into()),
         Step::Unlock => (format!("delete {key}\r\n").into(), "DELETED\r\n".into()),
-        Step::Connect
+        Step::Work
+        | Step::Visit
+        | Step::UnlockByScript
+        | Step::SetInTransaction
         | Step::CreateHash
         | Step::GetHash
         | Step::Exists
@@ -201,6 +292,8 @@ fn block(line: &str, value: &[u8]) -> Vec<u8> {
 
 const OK: &[u8] = b"+OK\r\n";
 const ONE: &[u8] = b":1\r\n";
+/// The digest of the script with which phpredis releases a lock.
+const UNLOCK: &[u8] = b"b70c2384248f88e6b75b9f89241a180f856ad852";
 const CONTEXT: &[u8] = b"sessionAttr:SPRING_SECURITY_CONTEXT";
 const ACCESS: &[u8] = b"lastAccessedTime";
 /// The bytes of a `Long` in Java's serialization.
@@ -219,13 +312,27 @@ mod tests {
     fn a_stale_session_is_a_wrong_reply() {
         for (write, read, protocol) in [
             (Step::Set, Step::Get, Protocol::Text),
-            (Step::SetField, Step::GetHash, Protocol::Wait),
+            (Step::SetField, Step::GetHash, Protocol::Wait(1)),
         ] {
             let mut session = Session::new(700);
             let before = session.exchange(read, protocol).unwrap().replies;
             session.exchange(write, protocol).unwrap();
-            let after = session.exchange(read, protocol).unwrap().replies;
-            assert!(before.iter().all(|reply| !after.contains(reply)), "{read:?}");
+            session.request(read, protocol, Duration::ZERO).unwrap();
+            for reply in before {
+                assert!(session.accept(&mut &reply[..], Duration::ZERO).is_err(), "{read:?}");
+            }
         }
+    }
+
+    #[test]
+    fn a_user_takes_only_a_whole_reply_of_its_own() {
+        let mut session = Session::new(700);
+        session.request(Step::Set, Protocol::Wait(2), Duration::ZERO).unwrap();
+        let mut rest = |mut input: &'static [u8]| {
+            session.accept(&mut input, Duration::ZERO).map(|taken| taken.map(|_| input))
+        };
+        assert_eq!(rest(OK).unwrap(), None);
+        assert_eq!(rest(b"+OK\r\n:2\r\n+OK\r\n").unwrap(), Some(OK));
+        assert!(rest(b"+OK\r\n:1\r\n").is_err());
     }
 }
