@@ -140,3 +140,18 @@ tests:
       - expr: *fired
         eval_time: 5m
         exp_samples: [{labels: '{alertname="RaftcachedSessionsOutgrowMemory"}', value: 1}]
+
+  - name: a cluster is recovered from one node, and then gets a new shard
+    interval: 15s
+    input_series:
+      - *leads
+      - *serves
+      - {series: 'raftcached_sessions{instance="n1", cluster_id="1"}', values: "2000x4 stale"}
+      - {series: 'raftcached_sessions{instance="n1", cluster_id="2"}', values: "_x6 2000x30"}
+      - {series: 'raftcached_recovered_from{instance="n1", cluster_id="1"}', values: "_x6 1x30"}
+      - {series: 'raftcached_sessions{instance="n4", cluster_id="3"}', values: "_x9 0x30"}
+      - {series: 'raftcached_cluster_age_seconds{instance="n4"}', values: "_x9 3+15x30"}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 5m
+        exp_samples: []

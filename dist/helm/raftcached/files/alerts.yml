@@ -120,13 +120,15 @@ groups:
         expr: max by (job, cluster_id) (timestamp(raftcached_sessions))
       # A cluster that has restarted empty knows of no loss. These are the sessions of each cluster that
       # is gone, if another one has formed since. The 5 s allow for the duration of a scrape.
+      # A recovered cluster keeps its sessions under a new ID.
       - record: job:raftcached_sessions:vanished
         expr: >-
           sum by (job) (
           last_over_time(cluster:raftcached_sessions:count[1h])
           and (last_over_time(cluster:raftcached_sessions:timestamp[1h]) - 5 < on (job) group_left ()
           max by (job) (timestamp(raftcached_cluster_age_seconds) - (raftcached_cluster_age_seconds < 900)))
-          unless cluster:raftcached_sessions:timestamp)
+          unless cluster:raftcached_sessions:timestamp
+          unless on (job, cluster_id) last_over_time(raftcached_recovered_from[1h]))
         labels: {cause: lost in a restart}
 
       - alert: RaftcachedSessionsLost
