@@ -58,7 +58,7 @@ AFTERWARDS = {
     r"^cargo build --profile dist": "target/dist/raftcached --version",
     r"--part compare": f"ls {OUT}/benches/results/compare.md",
     r"--part pages": f"ls {OUT}/benches/results/pages.md",
-    r"^dist/build": "dpkg --compare-versions 2.31 ge "
+    r"^dist/build": "dpkg --compare-versions 2.28 ge "
     r"$(dpkg-deb --field target/packages/*.deb Depends | grep -oP 'libc6 \(>= \K[0-9.]+')",
 }
 
