@@ -17,11 +17,16 @@ ARG PROFILE=dist
 RUN cargo build --profile $PROFILE --locked --package raftcached --bin raftcached \
         --target-dir /build \
     && mv /build/*/raftcached /usr/local/bin/
+# A checkout on Windows may have CR line ends.
+RUN sed -i 's/\r$//' dist/notices \
+    && bash dist/notices > notices \
+    && install -D -m 644 -t /licenses LICENSE-APACHE LICENSE-MIT notices
 
 FROM debian:bookworm-slim
 # Health checks that were written for memcached's images, Debian's or Alpine's, use these tools.
+# --from-ca and --move-from-ca need the CA bundle to reach a managed service.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends busybox netcat-openbsd procps \
+    && apt-get install -y --no-install-recommends busybox ca-certificates netcat-openbsd procps \
     && rm -rf /var/lib/apt/lists/* \
     && for tool in ash netstat telnet wget; do ln -s /bin/busybox /bin/$tool; done
 # One user with two names. Its number, first name and home are those of memcached's image. A new
@@ -40,6 +45,7 @@ RUN sed -i 's/\r$//' /usr/local/bin/* \
     && ln -s raftcached /usr/local/bin/memcached \
     && ln -s usr/local/bin/docker-entrypoint.sh /entrypoint.sh
 COPY --from=builder /usr/local/bin/raftcached /usr/local/bin/raftcached
+COPY --from=builder /licenses /usr/share/doc/raftcached
 # A number, so that an orchestrator can check "not root" without reading /etc/passwd.
 USER 11211:11211
 

@@ -44,6 +44,9 @@ COMMANDS = [
     ("raftcached memcached stray --check", 0, ""),
     ("raftcached raftcached --version", 0, "raftcached "),
     ("raftcached docker-healthcheck.sh", 1, "not live"),
+    ("raftcached cat /etc/ssl/certs/ca-certificates.crt", 0, "BEGIN CERTIFICATE"),
+    ("raftcached ls /usr/share/doc/raftcached", 0, "LICENSE-APACHE\nLICENSE-MIT"),
+    ("raftcached grep Microsoft /usr/share/doc/raftcached/notices", 0, "Daan Leijen"),
     ("--user raftcached:raftcached raftcached id", 0, "uid=11211(memcache)"),
 ]
 GET, SET, STAT, QUIT, SASL_AUTH = 0x00, 0x01, 0x10, 0x07, 0x21

@@ -184,7 +184,10 @@ if [ -n "${QUICK:-}" ]; then
     mkdir -p "$context/dist"
     cp -r dist/image "$context/dist"
     cp "${RAFTCACHED_BIN:?}" "$context/raftcached"
-    printf 'FROM scratch AS builder\nCOPY raftcached /usr/local/bin/\n' > "$context/Dockerfile"
+    cp LICENSE-* "$context"
+    dist/notices > "$context/notices"
+    printf '%s\n' 'FROM scratch AS builder' 'COPY raftcached /usr/local/bin/' \
+        'COPY LICENSE-* notices /licenses/' > "$context/Dockerfile"
     sed -n '/^FROM debian/,$p' Dockerfile >> "$context/Dockerfile"
 fi
 "$here/base-images.sh" "$made_images" "$context/Dockerfile" docs/examples/*/Dockerfile
