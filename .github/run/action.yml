@@ -1,5 +1,5 @@
 name: Run as root
-description: Installs Rust and micromamba, and runs a command as root, which namespaces and mounts need
+description: Installs Rust and micromamba, runs a command as root, and keeps the logs of a failure
 
 inputs:
   command:
@@ -16,3 +16,17 @@ runs:
       run: |
         rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
         sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash -c "$COMMAND"
+    # A job that times out counts as cancelled. The name of a stage may have a colon, which is not
+    # allowed in the name of an uploaded file.
+    - if: failure() || cancelled()
+      id: logs
+      shell: bash
+      run: |
+        sudo mkdir -p target/test-logs
+        sudo tar -czf test-logs.tar.gz -C target test-logs || [ $? = 1 ]
+        echo "name=logs-$GITHUB_JOB-$(uuidgen)" >> "$GITHUB_OUTPUT"
+    - if: failure() || cancelled()
+      uses: actions/upload-artifact@v4
+      with:
+        name: ${{ steps.logs.outputs.name }}
+        path: test-logs.tar.gz

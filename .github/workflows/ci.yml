@@ -35,7 +35,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: ./.github/run
         with:
-          command: tests/run --install mvn=maven javac=default-jdk-headless && dist/build --release
+          command: tests/run --packages release | xargs tests/run --install && dist/build --release
       - uses: actions/upload-artifact@v4
         with: { name: release, path: target/packages/release, if-no-files-found: error }
 
