@@ -8,7 +8,8 @@ global:
 rule_files: [alerts.yml]
 
 scrape_configs:
-  # The alerts RaftcachedAllDown and RaftcachedNotWatched expect this name.
+  # The alerts RaftcachedAllDown and RaftcachedNotWatched expect this name. Each further cluster
+  # is a job of its own, called raftcached@NAME.
   - job_name: raftcached
     static_configs:
       - targets: ["n1.example:31212", "n2.example:31212", "n3.example:31212"]

@@ -51,8 +51,8 @@ def show_logs() -> None:
 class Machine:
     """One machine, with two ordinary users."""
 
-    def __init__(self, name: str, addresses: dict[str, str]) -> None:
-        """`addresses` are those of all machines, by name."""
+    def __init__(self, name: str, addresses: dict[str, str], base: str = "/") -> None:
+        """`addresses` are those of all machines, by name. `base` has the operating system."""
         self.name = name
         self.address = addresses[name]
         self.root = WORK / name / "root"
@@ -60,8 +60,8 @@ class Machine:
         for directory in (self.root, *layers):
             directory.mkdir(parents=True)
         upper, work = layers
-        # An overlay: the machine has the host's programs, and keeps its changes to itself.
-        options = f"lowerdir=/,upperdir={upper},workdir={work}"
+        # An overlay: the machine has the base's programs, and keeps its changes to itself.
+        options = f"lowerdir={base},upperdir={upper},workdir={work}"
         run("mount", "-t", "overlay", "-o", options, name, self.root)
         run("mount", "-t", "proc", "proc", self.root / "proc")
         run("mount", "--rbind", "/dev", self.root / "dev")

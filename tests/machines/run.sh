@@ -4,11 +4,12 @@
 # operating.py follows the other pages, and shown.py names the stages of all remaining commands.
 # Ordinary users type the commands, with sudo only where a page has it.
 #
-# usage: tests/machines/run.sh [checks] [operating]
+# usage: tests/machines/run.sh [checks] [operating] [applications]
 #        OLD_COMMIT=COMMIT OLD_BIN=FILE HAS_OLDER_STATE=true|false tests/machines/run.sh upgrade
 #
 # upgrade.py follows the upgrade runbook from a release, on machines with systemd. The stage
-# cluster:operators_day provides that release.
+# cluster:operators_day provides that release. applications.py follows docs/several-clusters.md
+# with two PHP sites, and also needs systemd, php and prometheus.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root, iproute2,
 # iptables, libfaketime, memcached, nc, curl, openssl, git, sudo, a C compiler and python3. Each part
@@ -26,7 +27,7 @@ fi
 status=0
 [ "$#" != 0 ] || set -- checks operating
 for part in "$@"; do
-    PYTHONPATH=tests/shared:tests/kubernetes no_proxy=127.0.0.1 \
+    PYTHONPATH=tests/shared:tests/kubernetes:tests/stores no_proxy=127.0.0.1 \
         unshare --mount --net --pid --fork --kill-child --mount-proc \
         python3 "tests/machines/$part.py" || status=1
 done

@@ -40,6 +40,11 @@ ELSEWHERE = {
     "install.md": {
         "dist/build": "packages",
         "sudo apt ": "packages",
+        "sudo rpm ": "packages",
+        "sudo cp ": "packages",
+        "sudo useradd ": "packages",
+        "sudo install -d ": "packages",
+        "sudo install -m ": "packages",
         "sudo systemctl ": "packages",
     },
     "agents.md": {"": "packages"},
@@ -70,12 +75,13 @@ ELSEWHERE = {
     "sessions/spring.md": {"mvn ": "tomcat-manager:tomcats"},
     "sessions/symfony.md": {"composer ": "php:sites"},
     "sessions/tomcat.md": {"install -D ": "tomcat-manager:tomcats", "": "tomcats"},
+    "several-clusters.md": {"": "applications"},
     "testing.md": {"": "developers"},
 }
 
 # These stages notice a new command themselves. For any other stage, a prefix stands for one
 # command, or for as many as COUNTS says.
-SELF_CHECKING = {"cluster:readme", "developers", "docker", "kubectl", "packages"}
+SELF_CHECKING = {"applications", "cluster:readme", "developers", "docker", "kubectl", "packages"}
 COUNTS = {
     ("growing.md", "sudo raftcached grow "): 3,
     ("operating/upgrade.md", ""): 9,
