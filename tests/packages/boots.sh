@@ -1,62 +1,17 @@
 #!/bin/bash
 # Plays what happens to a node at boot and afterwards: each case ends with a node that serves again,
 # without an operator or with the commands of the operators' pages. run.sh starts this script on a
-# machine of its own, where systemd runs and /said has the package and these commands.
+# machine of its own, where systemd runs.
 #
 # shellcheck disable=SC2317  # `play` calls the cases
 set -uo pipefail
+# shellcheck source=tests/packages/cases.sh
+. ./cases.sh
 
-cd /said || exit 1
-config=/etc/raftcached/raftcached.toml
 faketime=$(find /usr/lib -name libfaketimeMT.so.1 2> /dev/null | head -n 1)
 
-# Waits until a command succeeds, for 30 s at most.
-soon() {
-    local attempt
-    for attempt in {1..300}; do
-        # Hundreds of attempts would hide the rest of the log.
-        if { "$@"; } > /tmp/attempt 2>&1; then return; fi
-        sleep 0.1
-    done
-    echo "attempt $attempt failed: $*"
-    cat /tmp/attempt
-    systemctl status --no-pager --full --lines 30 "raftcached*"
-    return 1
-}
-
-fails() { if "$@"; then return 1; fi; }
-
-# Runs a line as an ordinary user.
-as_user() { setpriv --reuid alice --regid alice --init-groups --reset-env bash -c "$1"; }
-
-# Types the command of a page that has this prefix, and notes that the command has run.
-typed() {
-    local line
-    line=$(grep --fixed-strings --max-count 1 "$1.md: $2" commands) ||
-        { echo "$1.md has no command that begins with \`$2\`" >&2; return 1; }
-    echo "$line" >> /tmp/typed-commands
-    as_user "timeout 60 ${line#*: }"
-}
-typed_says() { grep --extended-regexp "$3" <<< "$(typed "$1" "$2")"; }
-
-# Sends lines to a node and prints its replies.
-ask() {
-    local port=$1 node
-    shift
-    exec {node}<> "/dev/tcp/127.0.0.1/$port"
-    printf '%s\r\n' "$@" quit >&"$node"
-    timeout 5 cat <&"$node"
-    exec {node}>&-
-}
-
-has() { ask "${2:-11211}" "get $1" | grep "^VALUE $1 "; }
-lacks() { [ "$(ask 11211 "get $1")" = $'END\r' ]; }
-store() { ask "${3:-11211}" "set $1 0 $2 1" 1 | grep STORED; }
 serves_clients() { [ "$(ask 11211 stats | awk '/ curr_connections / { print $3 + 0 }')" -gt "$1" ]; }
 log_says() { journalctl --unit raftcached --since "$began" | grep --fixed-strings "$1"; }
-# The exit status of systemctl says whether the service runs.
-status_says() { grep --fixed-strings "$1" <<< "$(systemctl status --full "${2:-raftcached}")"; }
-property() { systemctl show --property "$1" --value "${2:-raftcached}"; }
 runs() { [ "$(property MainPID)" != 0 ]; }
 restarted() { [ "$(property NRestarts)" -ge "$1" ]; }
 is_whole() { raftcached status | grep "^OK: 3 voters"; }
@@ -74,7 +29,8 @@ installed() {
     as_user "raftcached secret"
     install -o raftcached -m 600 node.secret /etc/raftcached
     sed -i -e 's/^join = .*/join = ["n1.test:21211"]/' -e '$a peer-listen = "n1.test:21211"' "$config"
-    # A disk that is mounted only when /disk is there, and is full soon.
+    # A disk that is mounted only when /disk/lower is there, and is full soon. systemd 257 creates
+    # the other two folders at each attempt.
     printf '%s\n' '[Mount]' What=overlay Type=overlay Where=/var/lib/raftcached \
         Options=lowerdir=/disk/lower,upperdir=/disk/upper,workdir=/disk/work \
         > /etc/systemd/system/var-lib-raftcached.mount
@@ -105,22 +61,23 @@ address_is_late() {
     mkdir /disk && mount -t tmpfs -o size=300m tmpfs /disk && mkdir /disk/{lower,upper,work}
     systemctl start --no-block raftcached
     soon log_says "failed to lookup address information"
-    echo "10.9.0.1 n1.test" >> /etc/hosts
+    echo "10.8.0.1 n1.test" >> /etc/hosts
     soon restarted 6
     soon log_says "Cannot assign requested address"
     [ "$(systemctl is-active raftcached)" = activating ]
-    ip address add 10.9.0.1/32 dev lo
+    ip address add 10.8.0.1/32 dev lo
     soon store kept 0
     serves_and_remembers
 }
 
 disk_is_late() {
     systemctl stop raftcached var-lib-raftcached.mount
-    mkdir -p /away && mount --move /disk /away && rmdir /disk
+    mkdir -p /away
+    mount --move /disk /away
     fails systemctl start raftcached
     status_says "Dependency failed"
     status_says "whose disk is not there" raftcached-retry
-    mkdir /disk && mount --move /away /disk
+    mount --move /away /disk
     serves_and_remembers
 }
 
@@ -434,67 +391,12 @@ agent_keeps_many_connections() {
     systemctl stop raftcached-agent
 }
 
-all_is_typed() { diff <(sort commands) <(sort --unique /tmp/typed-commands); }
-
-# Packages are upgraded on all machines at once, so this must not restart a node.
-upgraded() {
-    local process
-    # The new package differs in its version alone. The next case installs it, too.
-    dpkg-deb --raw-extract target/packages/*.deb /tmp/newer
-    sed -i 's/^Version: .*/&+newer/' /tmp/newer/DEBIAN/control
-    dpkg-deb -Znone --build /tmp/newer .
-    process=$(property MainPID)
-    dpkg --no-triggers --install raftcached_*.deb | grep "systemctl restart raftcached"
-    [ "$(property MainPID)" = "$process" ]
-    serves_and_remembers
-}
-
-removed() {
-    systemctl stop raftcached-n{1,2,3}
-    dpkg --no-triggers --remove raftcached
-    [ "$(systemctl is-active raftcached)" = inactive ]
-    # A package that comes back is enabled as before.
-    dpkg --no-triggers --install raftcached_*.deb
-    [ "$(systemctl is-enabled raftcached)" = enabled ]
-    dpkg --no-triggers --purge raftcached
-    [ ! -e /etc/systemd/system/multi-user.target.wants/raftcached.service ]
-}
-
-failed=0
-play() {
-    local what=$1 began status before=$SECONDS
-    began=$(date "+%F %T")
-    # Read the status afterwards, because `set -e` has no effect inside a condition.
-    (set -eux; "$2") > "/tmp/$2" 2>&1
-    status=$?
-    if [ "$status" = 0 ]; then
-        echo "ok: systemd: $what ($((SECONDS - before)) s)"
-        sed -n 's/^figure: /    /p' "/tmp/$2"
-    else
-        failed=1
-        echo "FAILED: systemd: $what"
-        cat "/tmp/$2"
-    fi
-}
-
-# Tests may run where services must not start by themselves.
-rm -f /usr/sbin/policy-rc.d
-# The lists of other packages, their hooks and their triggers would cost apt seconds.
-rm -rf /var/lib/apt/lists/* /etc/apt/apt.conf.d/* /var/lib/dpkg/triggers/File
-useradd --user-group --home-dir /said alice && chown alice /said && rm -f ./*.secret
-printf '%s\n' 'Defaults !fqdn, secure_path=/usr/sbin:/usr/bin:/sbin:/bin' 'alice ALL=(ALL) NOPASSWD: ALL' \
-    > /etc/sudoers
-echo "127.0.1.1 $HOSTNAME" >> /etc/hosts
 play "the package is installed, and no service starts" installed
 play "the node's name and address are there after six attempts" address_is_late
 play "the disk is there after the first attempt" disk_is_late
 play "a node without its disk can be stopped" stopped_without_disk
 play "the disk is full at the start" disk_is_full
-if [ -n "$faketime" ]; then
-    play "the clock is an hour ahead, and is set back" clock_is_wrong
-else
-    echo "SKIPPED: libfaketime is not installed"
-fi
+play "the clock is an hour ahead, and is set back" clock_is_wrong
 play "a stop may take as long as --drain-time" stop_takes_long
 play "a node stays stopped, however its stop ends" node_stop_fails
 play "a node that crashes three times comes back" node_crashes
@@ -511,7 +413,4 @@ play "an agent that cannot start refuses clients, and is tried once a second" ag
 play "an agent that is killed comes back" agent_crashes
 play "4000 connections survive a restart of the agent" agent_keeps_many_connections
 play "an agent stays stopped, however its stop ends" agent_stop_fails
-play "docs: each command of this stage has run" all_is_typed
-play "an upgrade of the package leaves the node alone" upgraded
-play "the package is removed, comes back and is purged" removed
 exit "$failed"

@@ -28,21 +28,24 @@ check_manual() {
 
 # check_platform CPU DEBIAN_ARCHITECTURE ELF_MACHINE
 check_platform() {
-    local deb=("$release"/*_"$2".deb) tree units unit
+    local deb=("$release"/*_"$2".deb) rpm=("$release"/*."$1".rpm) tree
     mkdir "$scratch/$1"
     tar -xf "$release"/*-"$1"-linux.tar.gz -C "$scratch/$1" --strip-components 1
     dpkg-deb --extract "${deb[@]}" "$scratch/$2"
-    for tree in "$scratch/$1" "$scratch/$2/usr"; do
+    mkdir "$scratch/$1.rpm"
+    rpm2archive - < "${rpm[0]}" | tar -xz -C "$scratch/$1.rpm"
+    for tree in "$scratch/$1" "$scratch/$2/usr" "$scratch/$1.rpm/usr"; do
         test -x "$tree/bin/raftcached"
         readelf --file-header "$tree/bin/raftcached" | grep "Machine:.*$3"
         diff -r --exclude prometheus.yml dist/monitoring "$tree/share/raftcached/monitoring"
         check_manual "$tree/share/doc/raftcached"
-        zgrep -c '^==== ring' "$tree/share/doc/raftcached/notices.gz"
+        zgrep -c '^==== ring' "$tree"/share/*/raftcached/notices.gz
     done
-    units=$(grep -o 'dist/debian/[^ ]*' docs/examples/raftcached-agent.service)
-    for unit in $units; do cmp "$unit" "$scratch/$1/share/doc/raftcached/$unit"; done
+    diff -r "$scratch/$2/lib/systemd" "$scratch/$1.rpm/usr/lib/systemd"
+    sed -i 's|/usr/local/bin/|/usr/bin/|' "$scratch/$1"/lib/systemd/system/*
+    diff -r "$scratch/$2/lib/systemd" "$scratch/$1/lib/systemd"
     test -s "$scratch/$1/share/zsh/site-functions/_raftcached"
-    dpkg --compare-versions 2.31 ge "$(dpkg-deb --field "${deb[@]}" Depends | grep -oP 'libc6 \(>= \K[0-9.]+')"
+    dpkg --compare-versions 2.28 ge "$(dpkg-deb --field "${deb[@]}" Depends | grep -oP 'libc6 \(>= \K[0-9.]+')"
     lintian --fail-on error,warning "${deb[@]}"
 }
 

@@ -1,24 +1,19 @@
 #!/bin/bash
-# Builds a .deb of the program under test, installs it, starts the node that its configuration
-# describes, and removes it. Plays bad boots and the operators' pages under systemd (boots.sh).
+# Builds the .deb, the RPM and the archive, and installs, upgrades and removes them under the
+# systemd of each Debian release (forms.sh). Plays bad boots and the operators' pages (boots.sh).
 #
-# usage: tests/packages/run.sh
+# usage: tests/packages/run.sh [SUITE]...    default: bookworm trixie
 #
-# The test leaves no trace, because it runs in a copy-on-write view of the file system. It needs
-# root and the tools of dist/build, and ends with "N passed, N failed".
+# The program is that of a release, unless RAFTCACHED_BIN names one that the suites' glibc can run.
+# The test leaves no trace, because it runs in copy-on-write views of file systems. It needs root,
+# mmdebstrap and the tools of dist/build, and ends with "N passed, N failed".
 set -uo pipefail
 
 cd "$(dirname "$0")/../.." || exit 1
 target="${CARGO_TARGET_DIR:-$PWD/target}"
-program=$(realpath "${RAFTCACHED_BIN:-$target/release/raftcached}")
+program=$target/packages/raftcached
 scratch=$(mktemp -d /tmp/raftcached-packages.XXXXXX)
-boots=""
-finish() {
-    # The machine ends with its parent, which ignores milder signals.
-    [ -z "$boots" ] || pkill -KILL --parent "$boots"
-    rm -rf "$scratch"
-}
-trap finish EXIT
+trap 'rm -rf "$scratch"' EXIT
 trap 'exit 130' INT TERM
 passed=0 failed=0
 
@@ -48,39 +43,42 @@ aside() {
     ' aside "$1" "$2"
 }
 
-# Runs a script as a service in a container whose first process is systemd, with a container's usual
-# devices. systemd exits with the status of that service.
+# booted BASE SCRIPT [ARGUMENT] counts the cases of a script on a machine with systemd.
 booted() {
-    local status=0
-    mkdir -p "$1/said/target/packages" && rm -f "$1/said/log"
-    # systemd empties /tmp at boot, where the target folder may be.
-    cp "$target"/packages/raftcached_*.deb "$1/said/target/packages"
-    cp "$scratch/commands" tests/shared/processes.py tests/packages/connections.py "$1/said"
-    unshare --mount --net --pid --uts --ipc --cgroup --fork --kill-child bash -eu -c '
-        said=$1/said machine=$1/machine script=$2
-        mount --make-rprivate / && mkdir -p "$machine" && mount -t tmpfs tmpfs "$machine"
-        mkdir "$machine"/{upper,work,root} && root=$machine/root
-        mount -t overlay -o "lowerdir=/,upperdir=$machine/upper,workdir=$machine/work" overlay "$root"
-        mount -t proc proc "$root/proc" && mount -t sysfs sysfs "$root/sys"
-        mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
-        for directory in run dev; do mount -t tmpfs -o mode=755 tmpfs "$root/$directory"; done
-        for device in null zero full random urandom tty; do
-            touch "$root/dev/$device" && mount --bind "/dev/$device" "$root/dev/$device"
-        done
-        mkdir "$root"/dev/{pts,shm,mqueue}
-        mount -t devpts -o newinstance,ptmxmode=0666 devpts "$root/dev/pts"
-        ln -s pts/ptmx "$root/dev/ptmx" && ln -s /proc/self/fd "$root/dev/fd"
-        mkdir "$root/said" && mount --bind "$said" "$root/said"
-        printf "%s\n" "$script" > "$root/etc/script"
-        printf "%s\n" "[Unit]" SuccessAction=exit-force FailureAction=exit-force "[Service]" \
-            Type=oneshot StandardOutput=file:/said/log StandardError=inherit \
-            "ExecStart=/bin/bash /etc/script" > "$root/etc/systemd/system/script.service"
-        cd "$root" && mkdir before && pivot_root . before && umount --lazy /before
-        ip link set lo up
-        container=test exec chroot . /lib/systemd/systemd --system --unit=script.service
-    ' booted "$1" "$2" || status=$?
-    cat "$1/said/log"
-    return "$status"
+    local status bad
+    RAFTCACHED_BIN=$program PYTHONPATH=tests/shared:tests/machines \
+        unshare --mount --net --pid --fork --kill-child --mount-proc \
+        python3 tests/packages/booted.py "$1" "$scratch/home" "${@:2}" > "$scratch/said" 2>&1
+    status=$?
+    grep -v '^typed: ' "$scratch/said"
+    sed -n 's/^typed: //p' "$scratch/said" >> "$scratch/typed"
+    passed=$((passed + $(grep -c '^ok:' "$scratch/said")))
+    bad=$(grep -c '^FAILED' "$scratch/said")
+    # The machine may have ended before the last case.
+    [ "$status" = 0 ] || [ "$bad" != 0 ] || bad=1
+    failed=$((failed + bad))
+}
+
+# Runs the page's commands that build packages. Only the first one compiles.
+build_packages() {
+    local words given=${RAFTCACHED_BIN:-}
+    while read -ra words; do
+        "${words[@]:1}" ${given:+--program "$given"} < /dev/null || return 1
+        echo "${words[*]}" >> "$scratch/typed"
+        given=$program
+    done < <(grep '^install.md: dist/build' "$scratch/home/commands" | sort --reverse)
+    cp "$target"/packages/*.{deb,rpm,tar.gz} "$scratch/home/target/packages"
+}
+
+# The newer packages differ in their version alone.
+build_newer_packages() {
+    echo '%dist .newer' > "$scratch/.rpmmacros"
+    env "CARGO_HOME=${CARGO_HOME:-$HOME/.cargo}" "RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}" \
+        "HOME=$scratch" "CARGO_TARGET_DIR=$scratch" dist/build --rpm --program "$program" &&
+        mv "$scratch"/packages/*.rpm "$scratch/home/newer" &&
+        dpkg-deb --raw-extract "$target"/packages/*.deb "$scratch/newer" &&
+        sed -i 's/^Version: .*/&+newer/' "$scratch/newer/DEBIAN/control" &&
+        dpkg-deb -Znone --build "$scratch/newer" "$scratch/home/newer"
 }
 
 install_and_remove='
@@ -93,7 +91,6 @@ runbooks=$(sed -n "s/^ *runbook: //p" /usr/share/raftcached/monitoring/alerts.ym
 # Slim systems do not unpack /usr/share/doc.
 for page in ${runbooks:?}; do dpkg --listfiles raftcached | grep -x "/usr/share/doc/raftcached/${page%#*}"; done
 bash -n /usr/share/bash-completion/completions/raftcached
-systemd-analyze verify /lib/systemd/system/raftcached*.service
 
 # What an operator edits, for a cluster of one.
 config=/etc/raftcached/raftcached.toml
@@ -144,20 +141,15 @@ raftcached drain
 wait
 '
 
-shown=$(python3 tests/machines/shown.py packages) || exit 1
-build=$(grep --max-count 1 '^install.md: dist/build' <<< "$shown")
-grep -vxF "$build" <<< "$shown" > "$scratch/commands"
-# Compress little, because compression takes longer than the installation. Stage developers runs
-# the command without --program, which compiles for minutes.
-check "the package is built" env DPKG_DEB_COMPRESSOR_LEVEL=1 \
-    bash -c "${build#*: }"' --program "$1"' build "$program"
-# The boots run in the background, because they take the longest and mostly wait.
-if booted "$scratch/booted" true > /dev/null 2>&1; then
-    booted "$scratch/booted" "$(< tests/packages/boots.sh)" > "$scratch/boots" 2>&1 &
-    boots=$!
-else
-    echo "SKIPPED: systemd does not start on this machine"
-fi
+mkdir -p "$scratch"/home/{newer,target/packages}
+python3 tests/machines/shown.py packages > "$scratch/home/commands" || exit 1
+cp tests/packages/{boots.sh,cases.sh,connections.py,forms.sh} tests/shared/processes.py "$scratch/home"
+dist/units /usr/bin/raftcached "$scratch/home/units"
+# Compress little, because compression takes longer than the installation.
+DPKG_DEB_COMPRESSOR_LEVEL=1 check "the packages are built" build_packages
+check "newer packages are built" build_newer_packages
+check "the notices include bundled code" \
+    zgrep -q "Daan Leijen" "$scratch/newer/usr/share/doc/raftcached/notices.gz"
 if command -v lintian > /dev/null; then
     check "lintian finds neither errors nor warnings" \
         lintian --fail-on error,warning "$target"/packages/raftcached_*.deb
@@ -171,19 +163,16 @@ if aside "$scratch/aside" true 2> /dev/null; then
     check "an upgrade keeps options that were never edited" \
         aside "$scratch/aside" "$keep_unedited_options"
     check "the manifest's node serves from a new volume" aside "$scratch/aside" "$serve_in_a_pod"
+    [ "$#" != 0 ] || set -- bookworm trixie
+    for suite in "$@"; do
+        base=$(tests/packages/debian.sh "$suite") || exit 1
+        booted "$base" boots.sh
+        for form in deb rpm archive; do booted "$base" forms.sh "$form"; done
+    done
+    check "each command of this stage has run" \
+        diff <(sort --unique "$scratch/home/commands") <(sort --unique "$scratch/typed")
 else
     echo "SKIPPED: this machine gives no copy-on-write view of its files"
-fi
-
-if [ -n "$boots" ]; then
-    wait "$boots"
-    status=$? boots=""
-    cat "$scratch/boots"
-    passed=$((passed + $(grep -c '^ok:' "$scratch/boots")))
-    bad=$(grep -c '^FAILED' "$scratch/boots")
-    # The machine may have ended before the last case.
-    [ "$status" = 0 ] || [ "$bad" != 0 ] || bad=1
-    failed=$((failed + bad))
 fi
 
 echo "$passed passed, $failed failed"
