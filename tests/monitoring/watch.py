@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -191,7 +192,10 @@ def main() -> int:
         agent.kill()
         for move in range(14):
             to = f"http://127.0.0.1:{port + 20_000}/v1/leader?to=n{move % 3 + 1}"
-            urllib.request.urlopen(urllib.request.Request(to, method="POST")).close()
+            try:
+                urllib.request.urlopen(urllib.request.Request(to, method="POST")).close()
+            except urllib.error.HTTPError as refusal:
+                raise RuntimeError(f"{to}: {refusal.read().decode()}") from None
             time.sleep(1.2)  # Each term is to be seen by a scrape.
         fires("RaftcachedManyElections")
         fires("RaftcachedAgentSilent")
