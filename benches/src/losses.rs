@@ -33,6 +33,8 @@ struct Row {
 struct Trial {
     /// A client's longest time without an acknowledged write; `None` if writes cannot resume.
     pause_ms: Option<f64>,
+    /// The time from the fault until the first client is served again.
+    resumed_ms: Option<f64>,
     acknowledged: usize,
     /// The acknowledged writes that the new leader lacks.
     lost: usize,
@@ -91,11 +93,13 @@ fn trial(system: System, fault: Fault) -> Result<Trial> {
     let is_partition = fault == Fault::Partitioned;
     let resumes = !is_partition && system.replicas_awaited() < NODE_COUNT - 1;
     let (host, guide) = if is_partition { (old, old) } else { (APPLICATION, survivor) };
+    let mut failed = Instant::now();
     let writes = write_during(&system, (host, guide), |wait_for_writes| {
         wait_for_writes()?;
         // The fault must not always meet the servers' timers in the same phase.
         interrupt::sleep(CALM.mul_f64(0.5 + rand::random::<f64>()))?;
         ensure!(system.leader(survivor)? == old, "the leader has changed without a fault");
+        failed = Instant::now();
         if fault != Fault::Killed {
             system.way().hosts.set_link(old, Link::CUT)?;
         }
@@ -108,19 +112,22 @@ fn trial(system: System, fault: Fault) -> Result<Trial> {
         })?;
         if resumes { wait_for_writes() } else { interrupt::sleep(AFTER_FAILOVER) }
     })?;
-    let gaps = writes.iter().flat_map(|it| it.iter().zip(it.iter().skip(1)));
-    let longest = gaps.map(|(one, next)| next.1 - one.1).max().filter(|_| resumes);
+    let gaps = writes.iter().filter(|_| resumes).filter_map(|it| longest_gap(it, failed));
+    let (pause, resumed) = (gaps.clone().map(|it| it.0).max(), gaps.map(|it| it.1 - failed).min());
+    let [pause_ms, resumed_ms] = [pause, resumed].map(|time| Some(time?.as_secs_f64() * 1e3));
     let writes = writes.concat();
     let lost = count_missing(system.connect(APPLICATION, survivor)?, &writes)?;
     if let System::Ours(deployment) = system {
         ensure!(lost == 0, "raftcached has lost {lost} acknowledged writes");
         deployment.finish()?;
     }
-    Ok(Trial {
-        pause_ms: longest.map(|it| it.as_secs_f64() * 1e3),
-        acknowledged: writes.len(),
-        lost,
-    })
+    Ok(Trial { pause_ms, resumed_ms, acknowledged: writes.len(), lost })
+}
+
+/// The length and the end of the longest gap between two writes that ends after `failed`.
+fn longest_gap(writes: &Writes, failed: Instant) -> Option<(Duration, Instant)> {
+    let gaps = writes.iter().zip(writes.iter().skip(1)).map(|(one, next)| (next.1 - one.1, next.1));
+    gaps.filter(|(_, end)| failed < *end).max()
 }
 
 /// Lets clients write new keys while `work` runs. `work` gets a function that waits until each
@@ -176,14 +183,16 @@ fn count_missing(mut client: RespClient, writes: &Writes) -> Result<usize> {
 
 impl fmt::Display for Losses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{:50} acknowledged   lost  pause ms", "losses, in all trials")?;
+        writeln!(f, "{:50} acknowledged   lost  {:20}  resumed ms", "losses", "pause ms")?;
         self.0.iter().try_for_each(|Row { case, trials }| {
             let sum = |count: fn(&Trial) -> usize| trials.iter().map(count).sum::<usize>();
             write!(f, "{case:50} {:12} {:6}", sum(|it| it.acknowledged), sum(|it| it.lost))?;
-            match trials.iter().map(|it| it.pause_ms).collect::<Option<Vec<_>>>() {
-                Some(pauses) => writeln!(f, "  {:.0}", Spread::of(&pauses, |it| *it)),
-                None => writeln!(f, "  -"),
-            }
+            let times: [fn(&Trial) -> Option<f64>; 2] = [|it| it.pause_ms, |it| it.resumed_ms];
+            let [pause, resumed] = times.map(|time| {
+                let all = trials.iter().map(time).collect::<Option<Vec<_>>>();
+                all.map_or("-".to_owned(), |all| Spread::of(&all, |it| *it).to_string())
+            });
+            writeln!(f, "  {pause:20}  {resumed}")
         })
     }
 }

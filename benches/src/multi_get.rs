@@ -36,10 +36,9 @@ pub(crate) fn run(options: &Options) -> Result<MultiGets> {
     if !Bed::is_possible() {
         return Ok(table);
     }
-    let start = |build| Deployment::start(&build, Durability::Fsync, 1, "");
+    let start = |build| Deployment::start_apart(ROUND_TRIP, &build, Durability::Fsync, 1, "");
     let ours = options.builds()?.into_iter().map(start).collect::<Result<Vec<_>>>()?;
     let (memcached, link) = (Rival::memcached(options)?, Link::with_round_trip(ROUND_TRIP));
-    ours.iter().try_for_each(|deployment| deployment.set_links(link))?;
     (0..2).try_for_each(|host| memcached.way.hosts.set_link(host, link))?;
     for (key_count, value_len) in SIZES {
         for way in ours.iter().map(|it| &it.way).chain([&memcached.way]) {

@@ -86,6 +86,18 @@ impl Durability {
 impl Deployment {
     /// Starts `program` with a number of applications. `first` are further options of n1.
     pub(crate) fn start(
+        build: &(&'static str, impl AsRef<Path>),
+        durability: Durability,
+        applications: usize,
+        first: &str,
+    ) -> Result<Self> {
+        Self::start_apart(ROUND_TRIP, build, durability, applications, first)
+    }
+
+    /// As [`Self::start`], with another round trip. If links change later, the congestion control
+    /// of open connections goes on assuming the old one for some seconds.
+    pub(crate) fn start_apart(
+        round_trip: Duration,
         (name, program): &(&'static str, impl AsRef<Path>),
         durability: Durability,
         applications: usize,
@@ -105,7 +117,7 @@ impl Deployment {
         let redis = format!("--redis-listen {}", loopback(PORT));
         let shape = BedOptions {
             applications,
-            link: Link::with_round_trip(ROUND_TRIP),
+            link: Link::with_round_trip(round_trip),
             server: format!("-m {MEMORY_MIB} {reserve} {redis}"),
             by_node: (0..NODE_COUNT).map(own_options).collect(),
             agent: redis,
