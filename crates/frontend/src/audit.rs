@@ -11,10 +11,11 @@ use crate::clock::coarse_ms;
 
 /// The rate of each kind of line, so that a flood of one kind hides no other.
 #[derive(Debug, Default)]
-pub(crate) struct Audit(Mutex<BTreeMap<&'static str, Period>>);
+pub(crate) struct Audit(Mutex<BTreeMap<&'static str, LogRate>>);
 
+/// Limits the rate of one kind of line.
 #[derive(Debug, Default)]
-struct Period {
+pub(crate) struct LogRate {
     ends_ms: u64,
     logged: u32,
     /// The lines that were left out since the last one.
@@ -45,17 +46,22 @@ impl Audit {
     }
 
     fn due(&self, kind: &'static str, lines_max: u32, now_ms: u64) -> Option<u64> {
-        let mut kinds = self.0.lock();
-        let period = kinds.entry(kind).or_default();
-        if period.ends_ms <= now_ms {
-            (period.ends_ms, period.logged) = (now_ms + PERIOD_MS, 0);
+        self.0.lock().entry(kind).or_default().admit(lines_max, PERIOD_MS, now_ms)
+    }
+}
+
+impl LogRate {
+    /// The number of suppressed lines, if the current period has room for another line.
+    pub(crate) fn admit(&mut self, lines_max: u32, period_ms: u64, now_ms: u64) -> Option<u64> {
+        if self.ends_ms <= now_ms {
+            (self.ends_ms, self.logged) = (now_ms + period_ms, 0);
         }
-        if lines_max <= period.logged {
-            period.suppressed += 1;
+        if lines_max <= self.logged {
+            self.suppressed += 1;
             return None;
         }
-        period.logged += 1;
-        Some(std::mem::take(&mut period.suppressed))
+        self.logged += 1;
+        Some(std::mem::take(&mut self.suppressed))
     }
 }
 

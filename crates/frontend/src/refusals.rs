@@ -6,6 +6,7 @@ use std::fmt::Display;
 use parking_lot::Mutex;
 use protocol::RespName;
 
+use crate::audit::LogRate;
 use crate::clock::coarse_ms;
 
 /// The Redis commands that were refused, by name.
@@ -15,8 +16,7 @@ pub(crate) struct RefusedCommands(Mutex<BTreeMap<RespName, Tally>>);
 #[derive(Debug, Default)]
 struct Tally {
     count: u64,
-    /// When the name may be logged again.
-    due_ms: u64,
+    rate: LogRate,
 }
 
 impl RefusedCommands {
@@ -39,10 +39,7 @@ impl RefusedCommands {
         let tally =
             tallies.entry(if has_room { name } else { RespName::of(b"other") }).or_default();
         tally.count += 1;
-        (tally.due_ms <= now_ms).then(|| {
-            tally.due_ms = now_ms + LOG_NAME_EVERY_MS;
-            tally.count
-        })
+        tally.rate.admit(1, LOG_NAME_EVERY_MS, now_ms).map(|_| tally.count)
     }
 }
 
