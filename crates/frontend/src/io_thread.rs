@@ -93,22 +93,22 @@ impl<B: Backend> IoThread<B> {
     }
 
     fn spawn(&self, connections: &mut JoinSet<()>, stream: Accepted, slot: ConnectionPermit) {
-        // An error here means that the client has gone away, so it is not reported.
-        match stream {
+        let (entry, login) = (slot.entry(), slot.context().client.login);
+        let task = match stream {
             Accepted::Tcp(stream, _) => {
-                if let Ok(stream) = TcpStream::from_std(stream) {
-                    if let Some(tls) = slot.tls() {
-                        connections.spawn(self.serve_tls(stream, slot, tls));
-                    } else {
-                        connections.spawn(self.serve(stream, slot, |it| Ok(it.into_std()?.into())));
-                    }
-                }
+                TcpStream::from_std(stream).map(|stream| match slot.tls() {
+                    Some(tls) => self.serve_tls(stream, slot, tls),
+                    None => self.serve(stream, slot, |it| Ok(it.into_std()?.into())),
+                })
             }
-            Accepted::Unix(stream) => {
-                if let Ok(stream) = UnixStream::from_std(stream) {
-                    connections.spawn(self.serve(stream, slot, |it| Ok(it.into_std()?.into())));
-                }
-            }
+            Accepted::Unix(stream) => UnixStream::from_std(stream)
+                .map(|stream| self.serve(stream, slot, |it| Ok(it.into_std()?.into()))),
+        };
+        // An error here means that the client has gone away, so it is not reported.
+        let Ok(task) = task else { return };
+        entry.set_task(connections.spawn(task));
+        if let Some((login, users)) = login.zip(self.context.shared.options.auth.credentials()) {
+            users.resume(login, &entry);
         }
     }
 

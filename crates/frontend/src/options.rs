@@ -91,6 +91,16 @@ pub enum Auth {
     Ascii(Arc<Credentials>),
 }
 
+impl Auth {
+    /// The users that may log in; `None` without authentication.
+    pub fn credentials(&self) -> Option<&Arc<Credentials>> {
+        match self {
+            Self::Ascii(credentials) | Self::Sasl(credentials) => Some(credentials),
+            Self::None => None,
+        }
+    }
+}
+
 /// How a client wants the node to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shutdown {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::os::fd::RawFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use tokio::task::AbortHandle;
 
 use crate::clock::coarse_ms;
 use crate::listener::Address;
@@ -28,10 +29,12 @@ pub(crate) struct SocketRecord {
     /// The listener that accepted the connection; `None` for a listener.
     listener: Option<Arc<Self>>,
     state: AtomicU8,
-    /// Whether the connection was closed because of an invalid request.
+    /// Whether the connection was closed because of an invalid request, or was cut off.
     refused: AtomicBool,
     /// When the last request began, by [`coarse_ms`].
     asked_at_ms: AtomicU64,
+    /// The task that serves the connection.
+    task: OnceLock<AbortHandle>,
 }
 
 /// The activity of a socket.
@@ -102,6 +105,7 @@ impl SocketRecord {
             state: AtomicU8::new(state as u8),
             refused: AtomicBool::new(false),
             asked_at_ms: AtomicU64::new(coarse_ms()),
+            task: OnceLock::new(),
         }
     }
 
@@ -121,6 +125,18 @@ impl SocketRecord {
     /// Notes that the connection ends because of an invalid request.
     pub(crate) fn refuse(&self) {
         self.refused.store(true, Ordering::Relaxed);
+    }
+
+    /// Names the task that serves the connection, before that task first runs.
+    pub(crate) fn set_task(&self, task: AbortHandle) {
+        self.task.get_or_init(|| task);
+    }
+
+    /// Closes the connection from any thread, whatever it waits for. As after a reset by the
+    /// client, its requests in flight get no reply.
+    pub(crate) fn cut_off(&self) {
+        self.refuse();
+        self.task.get().into_iter().for_each(AbortHandle::abort);
     }
 
     /// The reason why the connection ended, as memcached names it.

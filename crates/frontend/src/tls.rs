@@ -111,7 +111,7 @@ struct Material {
     bytes: FileBytes,
     config: Arc<ServerConfig>,
     chain: Vec<Vec<u8>>,
-    /// When the files were last read without an error.
+    /// When the files were last loaded, or found unchanged on request.
     read_at: Instant,
 }
 
@@ -126,6 +126,7 @@ impl ClientTls {
             tracing::warn!("TLS 1.0 and 1.1 are not supported: requiring TLS 1.2 or newer");
         }
         let material = Material::new(FileBytes::read(&options)?, &options)?;
+        files::warn_of_readable_key(&options.key);
         let (current, reading) = (Mutex::new(material), Mutex::default());
         Ok(Arc::new(Self { options, current, reading }))
     }
@@ -137,14 +138,25 @@ impl ClientTls {
     ///
     /// As [`ClientTls::load`]; the previous certificates stay in force.
     pub fn reload(&self) -> Result<bool, TlsError> {
+        let has_changed = self.reload_if_changed()?;
+        self.current.lock().read_at = Instant::now();
+        Ok(has_changed)
+    }
+
+    /// As [`ClientTls::reload`], but unchanged files do not count as a refresh.
+    ///
+    /// # Errors
+    ///
+    /// As [`ClientTls::reload`].
+    pub fn reload_if_changed(&self) -> Result<bool, TlsError> {
         let _reading = self.reading.lock();
         let bytes = FileBytes::read(&self.options)?;
         if bytes == self.current.lock().bytes {
             // Keep the configuration, so that clients can still resume their sessions.
-            self.current.lock().read_at = Instant::now();
             return Ok(false);
         }
         let material = Material::new(bytes, &self.options)?;
+        files::warn_of_readable_key(&self.options.key);
         *self.current.lock() = material;
         tracing::info!("new certificates loaded for connections of clients");
         Ok(true)
@@ -155,7 +167,7 @@ impl ClientTls {
         self.current.lock().chain.clone()
     }
 
-    /// How long ago the files were read without an error (`time_since_server_cert_refresh`).
+    /// How long ago the files were refreshed (`time_since_server_cert_refresh`).
     pub fn since_refresh(&self) -> Duration {
         self.current.lock().read_at.elapsed()
     }

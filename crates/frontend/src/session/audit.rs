@@ -6,7 +6,6 @@ use super::Session;
 use crate::audit::TARGET;
 use crate::auth::Credentials;
 use crate::listener::Address;
-use crate::options::Auth;
 
 /// Logs an action with further fields and a message, within the rate of its `kind`.
 macro_rules! log_action {
@@ -66,13 +65,10 @@ impl<B: Backend> Session<B> {
     }
 
     fn user(&self) -> Option<String> {
-        self.credentials()?.name_of(self.context.client.login?)
+        self.credentials()?.name_at(&self.socket)
     }
 
     pub(super) fn credentials(&self) -> Option<&Credentials> {
-        match &self.context.shared.options.auth {
-            Auth::Ascii(credentials) | Auth::Sasl(credentials) => Some(credentials),
-            Auth::None => None,
-        }
+        self.context.shared.options.auth.credentials().map(AsRef::as_ref)
     }
 }

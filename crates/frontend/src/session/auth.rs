@@ -59,7 +59,7 @@ impl<B: Backend> Session<B> {
     /// Checks the credentials, and marks the connection as authenticated if they are right. A
     /// failure does not undo an earlier login.
     pub(super) fn check_password(&mut self, user: &[u8], password: &[u8]) -> bool {
-        let login = self.credentials().and_then(|it| it.find(user, password));
+        let login = self.credentials().and_then(|it| it.log_in(user, password, &self.socket));
         let counters = &self.context.counters;
         counters.auth_cmds.add(1);
         if login.is_some() {

@@ -62,11 +62,11 @@ impl fmt::Debug for FileBytes {
 
 impl FileBytes {
     pub(super) fn read(options: &TlsOptions) -> Result<Self, TlsError> {
-        let ca = options.ca.as_deref().map(|path| read(path, false));
+        let ca = options.ca.as_deref().map(read);
         Ok(Self {
             ca: ca.transpose()?,
-            chain_cert: read(&options.chain_cert, false)?,
-            key: read(&options.key, true)?,
+            chain_cert: read(&options.chain_cert)?,
+            key: read(&options.key)?,
         })
     }
 
@@ -150,16 +150,22 @@ fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>
     certificates.ok_or_else(|| bad(path, BadFile::Empty))
 }
 
-fn read(path: &Path, is_key: bool) -> Result<Vec<u8>, TlsError> {
+/// Only warns, because memcached accepts a readable key and its users may have such files.
+pub(super) fn warn_of_readable_key(path: &Path) {
+    let Ok((owner, mode)) = path.metadata().map(|it| (it.uid(), it.mode() & 0o7777)) else {
+        return;
+    };
+    // A service reads root's key through its group, as with a Secret of Kubernetes.
+    let exposing = if owner == 0 { 0o037 } else { 0o077 };
+    if mode & exposing != 0 {
+        let path = path.display();
+        tracing::warn!(%path, "other users can read the key (mode {mode:04o})");
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let read = || {
         let mut open = File::open(path).map_err(BadFile::Read)?;
-        let mode = open.metadata().map_err(BadFile::Read)?.mode() & 0o7777;
-        if is_key && mode & 0o077 != 0 {
-            // Only warn, because memcached accepts a readable key and its users may have such
-            // files.
-            let path = path.display();
-            tracing::warn!(%path, "other users can read the key (mode {mode:04o})");
-        }
         let mut bytes = Vec::new();
         open.by_ref().take(FILE_LEN_MAX + 1).read_to_end(&mut bytes).map_err(BadFile::Read)?;
         if FILE_LEN_MAX < bytes.len() as u64 {

@@ -1,11 +1,13 @@
-//! Certificates, and users, are read again from their files on request: SIGHUP,
+//! Reloads certificates and users: when their files change, at SIGHUP, and at
 //! `POST /v1/certs/reload`.
 
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use frontend::{ClientTls, Credentials};
 use parking_lot::Mutex;
-use replication::tls::{PeerTls, PeerTlsFiles, expiry};
+use replication::tls::{PeerTls, PeerTlsFiles, expiry, poll_files};
 use serde::Serialize;
 use tokio::signal::unix::Signal;
 
@@ -79,9 +81,45 @@ async fn read_again<T: Send + 'static>(
     tokio::task::spawn_blocking(read).await?
 }
 
+/// Keeps the certificates and the users up to date. Never resolves. The peer transport polls its
+/// own files.
+pub(crate) async fn keep_reloading(
+    hangup: Signal,
+    certificates: Certificates,
+    users: Option<Arc<Credentials>>,
+) {
+    tokio::join!(
+        poll_certificates(certificates.clients.clone()),
+        poll_users(users.clone()),
+        reload_on_hangup(hangup, certificates, users),
+    );
+}
+
+async fn poll_certificates(tls: Option<Arc<ClientTls>>) {
+    let Some(tls) = tls else { return };
+    let options = tls.options();
+    if [&options.chain_cert, &options.key].into_iter().chain(&options.ca).any(|it| is_stream(it)) {
+        return;
+    }
+    let reload = move || tls.reload_if_changed().map(drop).map_err(|error| error.to_string());
+    poll_files("certificates for clients", reload).await;
+}
+
+async fn poll_users(users: Option<Arc<Credentials>>) {
+    let Some(users) = users.filter(|users| !is_stream(users.path())) else { return };
+    let with_cause = |error| format!("{:#}", anyhow::Error::new(error));
+    let reload = move || users.reload_if_settled(Instant::now()).map_err(with_cause);
+    poll_files("users of the password file", reload).await;
+}
+
+/// Whether `path` is a pipe or a device, from which a second read would get nothing, or block.
+fn is_stream(path: &Path) -> bool {
+    path.metadata().is_ok_and(|it| !it.is_file())
+}
+
 /// Reloads the certificates and the password file at each SIGHUP, which therefore never ends the
 /// program. Never resolves.
-pub(crate) async fn reload_on_hangup(
+async fn reload_on_hangup(
     mut hangup: Signal,
     certificates: Certificates,
     users: Option<Arc<Credentials>>,

@@ -77,10 +77,7 @@ impl Clients {
 
     /// The users that may log in; `None` without authentication.
     pub(crate) fn users(&self) -> Option<Arc<Credentials>> {
-        match &self.options.auth {
-            Auth::None => None,
-            Auth::Sasl(users) | Auth::Ascii(users) => Some(Arc::clone(users)),
-        }
+        self.options.auth.credentials().cloned()
     }
 
     /// All addresses, for the log.

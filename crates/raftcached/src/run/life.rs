@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 use crate::config::Config;
 use crate::run::admin::{self, Admin, Phase, ReadConfig, Role};
-use crate::run::certificates::{Certificates, reload_on_hangup};
+use crate::run::certificates::{Certificates, keep_reloading};
 use crate::run::clients::Clients;
 use crate::run::ending::{Ending, Endings, Request};
 use crate::run::metrics::DiskMeter;
@@ -51,7 +51,7 @@ impl Host {
             .context("cannot start the runtime")?;
         let certificates = Certificates::new(peer_tls, clients.options.tls.clone());
         let hangup = runtime.block_on(async { signal(SignalKind::hangup()) }).context("SIGHUP")?;
-        let reloading = reload_on_hangup(hangup, certificates.clone(), clients.users());
+        let reloading = keep_reloading(hangup, certificates.clone(), clients.users());
         Ok(Self { runtime, certificates, reloading: reloading.boxed_local() })
     }
 

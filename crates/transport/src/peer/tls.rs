@@ -37,7 +37,7 @@ pub use authority::{Authority, IssueError, Issued, Owner};
 pub(crate) use certificate::{agent_name, node_name};
 pub use certificate::{agent_uri, reason};
 pub use files::{BadFile, PeerTlsFiles, SecretText, TlsError, TlsFile};
-pub use reload::reload_on_change;
+pub use reload::{poll_files, reload_on_change};
 pub use secret::Secrets;
 pub use trust::expiry;
 
