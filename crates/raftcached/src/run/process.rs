@@ -30,6 +30,14 @@ pub(crate) fn do_without_huge_pages() {
     let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
+/// Sets the soft core limit to 0, because a core has sessions, passwords and keys. The hard limit
+/// stays, so that `-r` can raise the soft one again.
+pub(crate) fn disable_core_dumps() {
+    // Lowering a limit fails only in a sandbox that forbids the call.
+    let limits = getrlimit(Resource::RLIMIT_CORE);
+    let _ = limits.and_then(|(_, hard)| setrlimit(Resource::RLIMIT_CORE, 0, hard));
+}
+
 /// Raises the resource limits, and switches to the user of `-u` if started as root.
 ///
 /// # Errors
