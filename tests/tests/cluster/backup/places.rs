@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::{
     Agent, FileSystem, Fleet, LoopDisk, Process, Said, alone, binary, free_port, lacks_root,
 };
+use nix::sys::signal::Signal;
 
 use super::{admin, ask, client, fill, run, start};
 
@@ -67,6 +68,39 @@ fn an_agent_restores_the_items_that_only_the_nodes_accept() -> Result<()> {
     node.expect(&[0], &value)?;
     ensure!(node.client(0)?.stats()?.get("curr_items").is_some_and(|count| count == "1"));
     larger.finish()?;
+    node.finish()
+}
+
+/// Method: strace fails the exclusive rename and the hard link, as an rclone mount does.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_backup_needs_no_hard_links() -> Result<()> {
+    let node = start("")?;
+    fill(&node, 10, 10)?;
+    let script = "strace -e inject=renameat2:error=EINVAL:when=1 -e inject=linkat:error=EIO \
+                  -o calls $R backup items && grep -q INJECTED calls && $R restore --check items";
+    shell(&node, script)?.check(0, "is intact: 10 items")?;
+    node.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_backup_that_gets_a_signal_fails_and_leaves_no_file() -> Result<()> {
+    let node = start("")?;
+    fill(&node, 100, 100_000)?;
+    for (signal, code) in [(Signal::SIGTERM, 143), (Signal::SIGHUP, 129), (Signal::SIGINT, 1)] {
+        let dir = tempfile::tempdir()?;
+        let words = format!("backup --rate 1 --dir {} {}", dir.path().display(), admin(&node));
+        let command = format!("env --default-signal {} {words}", binary()?.display());
+        let mut backup = Process::start(&command, &node.dir().join("backup.log"))?;
+        let files = || fs::read_dir(&dir).into_iter().flatten().flatten();
+        backup.wait_until("writing", |_| {
+            files().any(|it| it.metadata().is_ok_and(|it| it.len() != 0))
+        })?;
+        backup.signal(signal)?;
+        let status = backup.wait(Duration::from_secs(60))?;
+        ensure!((status.code(), files().count()) == (Some(code), 0), "{signal}: {status}");
+    }
     node.finish()
 }
 

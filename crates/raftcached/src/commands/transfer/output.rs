@@ -69,11 +69,20 @@ impl Output {
     pub(super) fn publish(self) -> anyhow::Result<()> {
         let Self::File { partial, path, replaces } = self else { return Ok(()) };
         let unsaved = || format!("cannot write {}", path.display());
-        let named =
-            if replaces { partial.persist(&path) } else { partial.persist_noclobber(&path) };
+        let named = if replaces { partial.persist(&path) } else { persist_new(partial, &path) };
         named.with_context(unsaved)?;
         replication::sync_parent(&path).with_context(unsaved)
     }
+}
+
+/// Renames `partial`, unless `path` exists. Mounts of object stores have neither an exclusive
+/// rename nor hard links, so there the check and the rename are two steps.
+fn persist_new(partial: TempPath, path: &Path) -> Result<(), tempfile::PathPersistError> {
+    partial.persist_noclobber(path).or_else(|failed| {
+        let is_free = failed.error.kind() != io::ErrorKind::AlreadyExists
+            && path.symlink_metadata().is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+        if is_free { failed.path.persist(path) } else { Err(failed) }
+    })
 }
 
 /// The directory that holds `path`.
