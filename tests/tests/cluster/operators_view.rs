@@ -73,6 +73,26 @@ fn top_outlives_its_node_and_keeps_it_in_view() -> Result<()> {
 
 #[test]
 #[ignore = "run by tests/run"]
+fn one_variable_gives_every_command_its_admin_address() -> Result<()> {
+    let fleet = Fleet::new(1)?;
+    fleet.form(1)?;
+    let [node, closed] = [fleet.admin_port(0), free_port()?].map(|it| format!("127.0.0.1:{it}"));
+    for words in ["status", "member list", "gen haproxy"] {
+        for variables in [
+            format!("RAFTCACHED_ADMIN={node}"),
+            format!("RAFTCACHED_ADMIN={node} RAFTCACHED_CLUSTER="),
+            format!("RAFTCACHED_ADMIN={closed} RAFTCACHED_CLUSTER={node}"),
+        ] {
+            fleet.run_as(&format!("env {variables}"), words)?.check(0, "n1")?;
+        }
+    }
+    let said = fleet.run_as(&format!("env RAFTCACHED_ADMIN={closed}"), "shard cancel")?;
+    ensure!(said.text.contains(&closed), "{}", said.text);
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
 fn advice_on_an_agents_machine_works_or_names_another() -> Result<()> {
     let fleet = formed()?;
     let (_agent, admin) = agent(&fleet, &fleet.peers(3), "")?;

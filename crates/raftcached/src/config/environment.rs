@@ -28,7 +28,11 @@ use crate::streams::print_error;
 pub(crate) fn read<Cli: Parser>(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> Result<Cli, clap::Error> {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let mut command = Cli::command();
+    if is_set(ADMIN) && !is_set(CLUSTER) {
+        command = with_admin_variable(command);
+    }
     let arguments = command.get_subcommands().flat_map(Command::get_arguments);
     let quoted = arguments.filter_map(variable).find(|(_, value)| is_quoted(value.trim()));
     if let Some((name, _)) = quoted {
@@ -45,6 +49,13 @@ pub(crate) fn read<Cli: Parser>(
     }
     values.iter().filter(|given| given.is_path).for_each(warn_of_odd_path);
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+}
+
+/// Makes each option that would read [`CLUSTER`] read [`ADMIN`] instead.
+fn with_admin_variable(command: Command) -> Command {
+    let replace =
+        |arg: Arg| if arg.get_env() == Some(CLUSTER.as_ref()) { arg.env(ADMIN) } else { arg };
+    command.mut_args(replace).mut_subcommands(with_admin_variable)
 }
 
 /// Logs the variables that have no effect on a node, or on an agent.
@@ -201,14 +212,11 @@ fn is_link(name: &str, value: &str) -> bool {
 }
 
 const PREFIX: &str = "RAFTCACHED";
+const ADMIN: &str = "RAFTCACHED_ADMIN";
+const CLUSTER: &str = "RAFTCACHED_CLUSTER";
 const AGENT_CLUSTER: &str = "RAFTCACHED_AGENT_CLUSTER";
-const OF_OTHER_COMMANDS: [&str; 5] = [
-    AGENT_CLUSTER,
-    "RAFTCACHED_HEALTH_EXCLUDE",
-    "RAFTCACHED_ADMIN",
-    "RAFTCACHED_AGENT_MOVE_FROM",
-    "RAFTCACHED_CLUSTER",
-];
+const OF_OTHER_COMMANDS: [&str; 5] =
+    [AGENT_CLUSTER, "RAFTCACHED_HEALTH_EXCLUDE", ADMIN, "RAFTCACHED_AGENT_MOVE_FROM", CLUSTER];
 
 #[cfg(test)]
 mod tests {

@@ -127,4 +127,7 @@ const COMMANDS: &str = "\
 # Commands
 
 `raftcached COMMAND --help` prints the same descriptions.
+
+For another admin port, set `RAFTCACHED_ADMIN=HOST:PORT`, which every command with an admin \
+address reads. Where a table names `RAFTCACHED_CLUSTER`, that variable takes precedence.
 ";
