@@ -455,6 +455,14 @@ pub(crate) enum Generated {
     Haproxy,
     /// A systemd unit for an agent
     Systemd,
+    /// A systemd unit for a node
+    SystemdNode,
+    /// raftcached-retry.service, which the unit of a node uses
+    SystemdNodeRetry,
+    /// raftcached-agent-retry.service, which the unit of an agent uses
+    SystemdAgentRetry,
+    /// raftcached-wanted@.target, which both units use
+    SystemdWanted,
     /// Three nodes with Docker Compose
     Compose,
     /// The manual page

@@ -18,6 +18,14 @@ use crate::commands::status;
 use crate::config::values::HostPort;
 use crate::streams::{print_error, print_line};
 
+/// A systemd unit of the packages, for a program that was installed without a package.
+macro_rules! unit {
+    ($file:literal) => {
+        include_str!(concat!("../../../../dist/debian/", $file))
+            .replace("/usr/bin/raftcached", "/usr/local/bin/raftcached")
+    };
+}
+
 /// Prints the requested configuration, manual page or completions.
 ///
 /// # Errors
@@ -27,6 +35,10 @@ pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
     let text = match (options.what, options.redis) {
         (Generated::Haproxy, false) => haproxy(&ask(options)?)?,
         (Generated::Systemd, false) => systemd(&ask(options)?),
+        (Generated::SystemdNode, false) => unit!("raftcached.service"),
+        (Generated::SystemdNodeRetry, false) => unit!("raftcached-retry.service"),
+        (Generated::SystemdAgentRetry, false) => unit!("raftcached-agent-retry.service"),
+        (Generated::SystemdWanted, false) => unit!("raftcached-wanted@.target"),
         (Generated::Compose, false) => include_str!("../../../../docker-compose.yml").to_owned(),
         (Generated::Compose, true) => {
             include_str!("../../../../docker-compose.redis.yml").to_owned()
@@ -119,8 +131,13 @@ fn backend(node: &NodeStatus, all: &[NodeStatus]) -> (Option<String>, Option<Str
 /// The unit of an agent of `cluster`.
 fn systemd(cluster: &ClusterStatus) -> String {
     let peers: Vec<_> = cluster.nodes.iter().map(|node| node.peer.as_str()).collect();
-    include_str!("../../../../docs/examples/raftcached-agent.service")
-        .replace("n1.example:21211,n2.example:21211,n3.example:21211", &peers.join(","))
+    let variables = format!(
+        "Environment=RAFTCACHED_AGENT_CLUSTER={}\n\
+         Environment=RAFTCACHED_SECRET_FILE=/etc/raftcached/agent.secret",
+        peers.join(",")
+    );
+    unit!("raftcached-agent.service")
+        .replace("EnvironmentFile=/etc/raftcached/agent.env", &variables)
 }
 
 #[cfg(test)]
@@ -157,6 +174,7 @@ mod tests {
         assert_eq!(servers, ["    server a a.shop:11211", "    server b b.shop:11211"]);
         let unit = systemd(&cluster());
         assert!(unit.contains("RAFTCACHED_AGENT_CLUSTER=a.shop:21211,b.shop:21211\n"), "{unit}");
+        assert!(unit.contains("ExecStart=/usr/local/bin/raftcached agent"), "{unit}");
     }
 
     #[test]

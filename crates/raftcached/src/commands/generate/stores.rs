@@ -63,6 +63,10 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
         | Generated::Haproxy
         | Generated::Man
         | Generated::Systemd
+        | Generated::SystemdAgentRetry
+        | Generated::SystemdNode
+        | Generated::SystemdNodeRetry
+        | Generated::SystemdWanted
         | Generated::Zsh => ("", &[], &[]),
     }
 }
