@@ -1047,6 +1047,12 @@ pub struct StatusReply {
     /// For members; absent if the node is older than 0.4.
     #[prost(message, optional, tag = "91")]
     pub priority: ::core::option::Option<Priority>,
+    /// From a leader, for members: the JSON of `sessions` in GET /v1/status; empty: not reported.
+    #[prost(string, tag = "92")]
+    pub sessions: ::prost::alloc::string::String,
+    /// Whether an agent with --move-from has called this node lately.
+    #[prost(bool, tag = "93")]
+    pub has_moving_agent: bool,
 }
 /// A node's --leader-priority, and what a leader does about higher ones.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -32,6 +32,8 @@ struct Table {
     nodes: BTreeMap<ReplicaId, Meter>,
     /// The recent requests of all nodes and agents at the last roll call.
     requests_of_all: f64,
+    /// The last call of an agent with `--move-from`, so that no poll has to search the reports.
+    moving_called_at: Option<Instant>,
 }
 
 /// The entry of [`AgentStatus::options`] of an agent that takes items from old servers.
@@ -99,10 +101,9 @@ impl Agents {
         self.0.lock().live().map(|report| report.now().status).collect()
     }
 
-    /// The number of calling agents that have `--move-from`.
-    pub(super) fn count_moving(&self) -> usize {
-        let moves = |it: &&Report| it.record.status.options.iter().any(|it| it == MOVES_ITEMS);
-        self.0.lock().live().filter(moves).count()
+    /// Whether an agent with `--move-from` has called lately.
+    pub(super) fn has_moving(&self) -> bool {
+        self.0.lock().moving_called_at.is_some_and(|at| at.elapsed() < GONE_AFTER)
     }
 
     /// Also those that have stopped calling.
@@ -186,6 +187,9 @@ impl Table {
             same.map(|it| (it.requests, it.failures)).unwrap_or_default();
         if same.is_none() && !known.is_some_and(Report::is_live) {
             self.admit(&status);
+        }
+        if status.options.iter().any(|it| it == MOVES_ITEMS) {
+            self.moving_called_at = Some(Instant::now());
         }
         requests.note(status.total.gets.saturating_add(status.total.sets));
         failures.note(status.total.errors.saturating_add(status.refused_logins));

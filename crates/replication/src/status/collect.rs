@@ -20,11 +20,12 @@ use crate::status::{
 use crate::status::{priorities, risks};
 
 impl Reporter {
-    /// The cluster as this node sees it, with a summary of the other clusters of the map.
+    /// The cluster as this node sees it, with a summary of the other clusters of the map. The
+    /// sessions are this node's own, so that its counters do not jump when the leader changes.
     pub(crate) async fn gather(&self) -> ClusterStatus {
         let (mut status, keys) = tokio::join!(self.gather_own(), Box::pin(self.gather_keys(false)));
         keys.into_iter().for_each(|keys| status.add_keys(keys));
-        status
+        ClusterStatus { sessions: self.own_sessions(), ..status }
     }
 
     /// As [`Reporter::gather`], with the nodes of all clusters, and the agents.
@@ -54,9 +55,10 @@ impl Reporter {
         notes.extend(self.reserve_notes(&answers));
         let replica = &self.members.replica;
         let (reader, now) = (&replica.reader, replica.clock.now());
-        let sessions =
-            SessionStatus::of(reader, self.members.identity().cluster().to_string(), now);
-        notes.extend(sessions.as_ref().and_then(SessionStatus::note));
+        let (of_leader, own) = (SessionStatus::of_leader(&answers), self.own_sessions());
+        // A leader that has loaded a snapshot since a loss does not know of it.
+        notes.extend(of_leader.iter().chain(&own).find_map(SessionStatus::note));
+        let sessions = of_leader.or(own);
         let reserves = self.reserve_statuses();
         let has_lost = sessions.as_ref().is_some_and(SessionStatus::has_recent_eviction);
         let advice = eviction_advice(!reserves.is_empty(), has_lost);
@@ -126,7 +128,7 @@ impl Reporter {
         let (index, digest) = self.members.replica.applied.digests().pop().unwrap_or_default();
         each("digest", &format_args!("{digest:016x}"));
         each("digest_at", &index);
-        each("moving_agents", &self.agents.count_moving());
+        each("has_moving_agent", &u8::from(own.has_moving_agent));
         if let Some(share) = self.members.replica.reader.share() {
             each("key_share_ppm", &share.map.share_ppm(share.id));
         }

@@ -104,7 +104,9 @@ impl Reporter {
         let refused = self.clients.get().and_then(|it| json_unless_empty((it.refused)()));
         let refused_commands = refused.unwrap_or_default();
         let replica = &self.members.replica;
+        let sessions = view.leads().then(|| serde_json::to_string(&self.own_sessions()?).ok());
         pb::StatusReply {
+            sessions: sessions.flatten().unwrap_or_default(),
             exposed_agents,
             digests,
             refused_commands,
@@ -167,6 +169,7 @@ impl Reporter {
             on_disk: identity.on_disk,
             awaits_map: self.readiness.awaits_map(),
             old_agents: self.agents.without_maps(),
+            has_moving_agent: self.agents.has_moving(),
             counters: Some(counters(&stats)),
             lacks_quorum: contact.lacks_quorum(timing),
             client_options: self.options.of_clients.clone(),

@@ -1,7 +1,10 @@
 //! The sessions of a cluster, and how they have ended.
 
-use engine::{Cause, Gap, MassLoss, Reader, UnixMillis};
+use engine::{Cause, Gap, MassLoss};
 use serde::{Deserialize, Serialize};
+
+use crate::members::heard::MemberStatus;
+use crate::status::Reporter;
 
 /// The sessions in the replica of one node. Times are cluster time, in milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -9,13 +12,17 @@ use serde::{Deserialize, Serialize};
 pub struct SessionStatus {
     /// The ID of the cluster, in decimal. A cluster that forms anew has another one.
     pub cluster: String,
+    /// The ID of the cluster whose items `member recover` has given to this one.
+    pub recovered_from: Option<String>,
+    /// The node that has counted: the leader, unless that is unreachable or older than 0.5.
+    pub node: String,
     /// The items that look like sessions, without locks and companions.
     pub count: u64,
     /// Their bytes of item memory, as accounted.
     pub bytes: u64,
     /// The cluster time of this answer, in milliseconds since 1970.
     pub now_ms: u64,
-    /// The time from which the node that was asked knows the fields below.
+    /// The time from which `node` knows the fields below.
     pub since_ms: u64,
     /// For people: the event at `since_ms`.
     pub since_event: String,
@@ -48,18 +55,23 @@ pub struct SessionLoss {
     pub cause: String,
 }
 
-impl SessionStatus {
+impl Reporter {
     /// `None` until the replica has applied a command.
-    pub(super) fn of(reader: &Reader, cluster: String, now: UnixMillis) -> Option<Self> {
+    pub(super) fn own_sessions(&self) -> Option<SessionStatus> {
+        let (replica, identity) = (&self.members.replica, self.members.identity());
+        let reader = &replica.reader;
         let (stats, ends) = (reader.stats(), reader.session_ends());
-        let now_ms = now.max(reader.now()).0;
+        let now_ms = replica.clock.now().max(reader.now()).0;
+        let predecessor = replica.view().members().map(|(_, it)| it.succeeds).find(|id| *id != 0);
         let loss = |MassLoss { at, count, cause }| {
             let words = [(Cause::Flushed, "flushed"), (Cause::Evicted, "evicted")];
             let cause = words.iter().find(|it| it.0 == cause).map_or("deleted", |it| it.1);
             SessionLoss { at_ms: at.0, count, cause: cause.to_owned() }
         };
-        (ends.since.at.0 != 0).then(|| Self {
-            cluster,
+        (ends.since.at.0 != 0).then(|| SessionStatus {
+            cluster: identity.cluster().to_string(),
+            recovered_from: predecessor.map(|id| id.to_string()),
+            node: identity.me().name,
             count: stats.sessions,
             bytes: stats.session_bytes,
             now_ms,
@@ -74,6 +86,15 @@ impl SessionStatus {
             last_eviction_ms: ends.last_eviction.map(|at| at.0),
             mass_loss: ends.last_mass_loss.filter(|it| is_recent(it.at.0, now_ms)).map(loss),
         })
+    }
+}
+
+impl SessionStatus {
+    /// The counts of the leader of the newest term, if it has reported them.
+    pub(super) fn of_leader(answers: &[MemberStatus]) -> Option<Self> {
+        let replies = answers.iter().filter_map(MemberStatus::reply);
+        let leader = replies.max_by_key(|said| (said.term, !said.sessions.is_empty()))?;
+        serde_json::from_str(&leader.sessions).ok()
     }
 
     pub(super) fn has_recent_eviction(&self) -> bool {

@@ -141,7 +141,11 @@ fn session_table(page: &mut Page, it: &SessionStatus) {
         vec![[count, bytes(it.bytes), expired, deleted, evicted, flushed]],
     );
     let age = duration(it.now_ms.saturating_sub(it.since_ms) / 1000);
-    page.say(&format!("  counted for {age}, since {}", it.since_event));
+    page.say(&format!("  counted by {} for {age}, since {}", it.node, it.since_event));
+    if it.is_since_formation {
+        let when = moment(it.since_ms, it.now_ms);
+        page.say(&format!("  started empty {when}: any earlier sessions were lost"));
+    }
     for (name, at_ms) in [("flush", it.last_flush_ms), ("eviction", it.last_eviction_ms)] {
         let when = at_ms.map_or("none in that time".to_owned(), |at_ms| moment(at_ms, it.now_ms));
         page.say(&format!("  last {name} of a session: {when}"));

@@ -61,7 +61,8 @@ fn sections() -> [(&'static str, Metrics); 9] {
 }
 
 fn sessions() -> SessionStatus {
-    SessionStatus { is_since_formation: true, ..SessionStatus::default() }
+    let recovered_from = Some("1".to_owned());
+    SessionStatus { is_since_formation: true, recovered_from, ..SessionStatus::default() }
 }
 
 fn agent() -> AgentStatus {

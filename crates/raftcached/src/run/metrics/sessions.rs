@@ -36,6 +36,13 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
         "Sessions of the last mass logout within 15 minutes, under its main cause, or 0.",
         ["deleted", "evicted", "flushed"].map(|cause| ([("cause", cause)], lost(cause))),
     )?;
+    if let Some(id) = &it.recovered_from {
+        families.gauges(
+            "raftcached_recovered_from",
+            "1 for the cluster whose items `member recover` has given to this one.",
+            [([("cluster_id", id.as_str())], 1_u64)],
+        )?;
+    }
     if !it.is_since_formation {
         return Ok(());
     }
