@@ -68,6 +68,44 @@ def emptied_target(shop: Shop) -> None:
         shop.expect("and ends with 1", said, "in total: .*copies are missing.*exit 1$")
 
 
+def flushed_restore(shop: Shop) -> None:
+    file = shop.directory / "pages.items"
+    store(shop.port, (f"page:{n}" for n in range(10_000)), 1)
+    shop.run("backup", file)
+    talk(shop.port, "flush_all")
+    before = shop.figure("total_items")
+    argv = [shop.nodes.binary(), "restore", file, "--admin", shop.admin]
+    process = shop.start(cluster.Process("restore", argv, shop.directory))
+    assert process.child
+    # Without a pause between the looks, so that the restore cannot end first.
+    while shop.figure("total_items") < before + 100:
+        assert process.child.poll() is None, process.log.read_text()
+    process.child.send_signal(signal.SIGSTOP)
+    talk(shop.nodes.client_ports[1], "flush_all")
+    said = end(process, signal.SIGCONT)
+    shop.expect("restore notices a flush", said, "restored items are missing.*exit 1$")
+    talk(shop.port, "flush_all")
+
+
+def lost_shard(shop: Shop) -> None:
+    """The shard joins while the import runs, and holds a fifth of the keys."""
+    (shop.directory / "shard").mkdir()
+    shard = cluster.RaftCluster(shop.directory / "shard", ["-m", 2])
+    shop.stack.callback(shard.stop)
+    shard.start()
+    process = follow(shop, "sharded")
+    peers, admin = ",".join(map(address, shard.peer_ports)), address(shop.nodes.admin_ports[0])
+    shop.expect("a shard joins", run("grow", "--cluster", peers, "--admin", admin), "exit 0")
+    for key in ("sess:this-round", "sess:next-round"):
+        wait_copy(shop, key)
+    shop.expect("a grow is no loss", process.log.read_text(), "^(?!.*copies are missing)")
+    shard.stop()
+    shard.start()
+    said = end(process, signal.SIGINT)
+    shop.expect("import notices the loss of one shard", said, "a shard has lost.*exit 1$")
+    shop.expect("no marker stays in the other", talk(shop.redis, "KEYS raftcached:*"), r"^\*0")
+
+
 def warnings(shop: Shop) -> None:
     crowd, file = shop.log_in(2), shop.directory / "shop.items"
     shop.run("backup", file)
@@ -86,4 +124,4 @@ def warnings(shop: Shop) -> None:
     )
 
 
-SCENES = (forgotten_target, signals, emptied_target, warnings)
+SCENES = (forgotten_target, signals, emptied_target, flushed_restore, lost_shard, warnings)

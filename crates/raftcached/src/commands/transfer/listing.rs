@@ -94,6 +94,8 @@ pub(super) struct Stats {
     pub(super) instance: Option<String>,
     /// Whether items can be evicted elsewhere: by a replica's primary, or by a node's other shards.
     pub(super) hides_evictions: bool,
+    /// Whether the server is a raftcached with several shards.
+    pub(super) is_sharded: bool,
     /// The bytes of all requests. The figure falls when the statistics are reset.
     pub(super) traffic: u64,
     pub(super) evictions: Option<u64>,

@@ -1,5 +1,7 @@
 //! `raftcached restore`: verifies a backup, and stores its items where their keys are free.
 
+mod samples;
+
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
@@ -8,6 +10,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 
+use self::samples::Samples;
 use super::access::Target;
 use super::disk::GuardedFile;
 use super::file::{self, Contents, Reader};
@@ -63,7 +66,7 @@ pub(crate) fn run(options: &RestoreOptions) -> anyhow::Result<u8> {
     print_error(format_args!("writing to {}", server.name));
     server.announce("restore")?;
     let before = server.stats()?;
-    let mut tally = Tally::default();
+    let (mut tally, mut samples) = (Tally::default(), Samples::default());
     let (mut batch, mut len) = (Vec::new(), 0);
     let mut reader = Reader::new(input, &name)?;
     while let Some(item) = reader.next()?
@@ -73,11 +76,11 @@ pub(crate) fn run(options: &RestoreOptions) -> anyhow::Result<u8> {
         batch.push(item);
         if BATCH_COUNT <= batch.len() || WRITE_LEN <= len {
             progress.add(batch.len());
-            restore_batch(&mut server, &mut batch, &mut tally)?;
+            restore_batch(&mut server, &mut batch, &mut tally, &mut samples)?;
             len = 0;
         }
     }
-    restore_batch(&mut server, &mut batch, &mut tally)?;
+    restore_batch(&mut server, &mut batch, &mut tally, &mut samples)?;
     tally.evicted = server.stats()?.evictions_since(&before);
     tally.shortened = server.shortened;
     print_line(format_args!("{}", tally.text("restored", began.elapsed())));
@@ -87,6 +90,14 @@ pub(crate) fn run(options: &RestoreOptions) -> anyhow::Result<u8> {
              look like sessions",
             tally.sessions
         ));
+    }
+    // Evictions take samples too, and the report has named them.
+    if tally.evicted == 0 {
+        let losses = samples.losses(&mut server).context("cannot check the restored items")?;
+        if !losses.is_empty() {
+            print_line(format_args!("{}", losses.join("\n")));
+            return Ok(1);
+        }
     }
     if let Some(status) = signal_status() {
         print_error(format_args!("interrupted: to restore the other items, run the command again"));
@@ -117,6 +128,7 @@ fn restore_batch(
     server: &mut Server,
     batch: &mut Vec<Item>,
     tally: &mut Tally,
+    samples: &mut Samples,
 ) -> anyhow::Result<()> {
     let now = now();
     tally.expired +=
@@ -127,10 +139,12 @@ fn restore_batch(
             tally.stored
         )
     })?;
-    for (Item { key, value, .. }, stored) in batch.iter().zip(&stored) {
-        tally.count(key, stored);
-        let is_stored = matches!(stored, Stored::Done(_));
-        tally.sessions += u64::from(is_stored && engine::is_session(key, value.len(), false));
+    for (item, stored) in batch.iter().zip(&stored) {
+        tally.count(&item.key, stored);
+        if let Stored::Done(cas) = stored {
+            tally.sessions += u64::from(engine::is_session(&item.key, item.value.len(), false));
+            samples.note(item, *cas);
+        }
     }
     batch.clear();
     Ok(())

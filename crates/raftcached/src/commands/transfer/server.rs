@@ -24,7 +24,7 @@ pub(super) struct Server {
     /// The admin address that a node advertises.
     admin: Option<HostPort>,
     is_raftcached: bool,
-    /// Whether the server is an agent with `--move-from`, or a node that such an agent calls.
+    /// Whether an agent of the server's cluster has `--move-from`.
     is_moving_in: bool,
     /// Writing items requires meta commands.
     dialect: Dialect,
@@ -290,14 +290,16 @@ impl Server {
         replies.collect()
     }
 
-    /// Gives an item a new TTL, and returns whether it exists.
-    pub(super) fn touch(&mut self, key: &[u8], ttl_s: u64) -> anyhow::Result<bool> {
-        self.send(&[b"touch ", key, format!(" {ttl_s}\r\n").as_bytes()].concat())?;
-        match self.line()?.as_slice() {
-            b"TOUCHED" => Ok(true),
+    /// Gives items a new TTL, and returns whether all of them exist.
+    pub(super) fn touch(&mut self, keys: &[Vec<u8>], ttl_s: u64) -> anyhow::Result<bool> {
+        let end = format!(" {ttl_s}\r\n");
+        let requests = keys.iter().flat_map(|key| [b"touch ", &key[..], end.as_bytes()]);
+        self.send(&requests.collect::<Vec<_>>().concat())?;
+        keys.iter().try_fold(true, |all_exist, _| match self.line()?.as_slice() {
+            b"TOUCHED" => Ok(all_exist),
             b"NOT_FOUND" => Ok(false),
             other => bail!("{} replies to touch: {}", self.link.address, other.escape_ascii()),
-        }
+        })
     }
 
     /// Names this command for the server's audit log. Versions before 0.5 reply with an error.

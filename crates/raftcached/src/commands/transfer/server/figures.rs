@@ -14,8 +14,10 @@ impl Server {
     pub(super) fn identify(&mut self) -> anyhow::Result<()> {
         let (general, (cluster, _)) = (self.general()?, self.figures("stats cluster")?);
         self.is_raftcached = !cluster.0.is_empty();
+        // An agent of several shards puts a number in front of each name.
+        let mut moving = cluster.0.iter().filter(|(name, _)| name.ends_with("has_moving_agent"));
         self.is_moving_in =
-            cluster.text("moved_items").is_some() || Some(0) < cluster.number("moving_agents");
+            cluster.text("moved_items").is_some() || moving.any(|(_, it)| it == "1");
         let kind = match cluster.text("node_name") {
             Some(name) => format!("raftcached node {name}"),
             None if self.is_raftcached => "a raftcached agent".to_owned(),
@@ -70,6 +72,7 @@ impl Server {
         if !cluster.0.is_empty() {
             // Flushes stay unknown, because an endpoint counts only those of its own clients.
             let ids = cluster.0.iter().filter(|(name, _)| name.ends_with("cluster_id"));
+            stats.is_sharded = share < engine::ALL_PPM || 1 < ids.clone().count();
             stats.instance = Some(ids.flat_map(|(_, id)| [id, " "]).collect());
             stats.hides_evictions = share < engine::ALL_PPM;
             return Ok(stats);
