@@ -4,6 +4,7 @@
 //! tests of one file, one at a time. Together they take far too long for plain `cargo test`, and
 //! some need root, so all are `#[ignore]`.
 
+mod access;
 mod agent;
 mod agent_as_node;
 mod agent_fleet;
@@ -87,6 +88,7 @@ mod reused_addresses;
 mod rolling;
 mod rotation;
 mod secret;
+mod session_counts;
 mod several_clusters;
 mod shards;
 mod sick;
