@@ -2,11 +2,7 @@
 //!
 //! No command reads the history, so it is in no snapshot or digest, and needs no state version.
 //!
-//! A `set` that removes nothing does not touch the table. An eviction adds 237 instructions with a
-//! 32-byte key, and 209 with a PHP session's key: 1.8 % and 1.6 % of an evicting `set`. Longer keys
-//! cost more, because they are searched for `sess`. These are callgrind's counts for
-//! `StateMachine::apply` with and without the history, on x86-64 with thin LTO, over 10,000 values
-//! of 100 bytes in batches of 500. They are of version 0.4, which did not count sessions.
+//! A `set` that removes nothing does not touch the table.
 //!
 //! # Invariants
 //!
