@@ -90,7 +90,7 @@ def flushed_restore(shop: Shop) -> None:
 def lost_shard(shop: Shop) -> None:
     """The shard joins while the import runs, and holds a fifth of the keys."""
     (shop.directory / "shard").mkdir()
-    shard = cluster.RaftCluster(shop.directory / "shard", ["-m", 2])
+    shard = cluster.RaftCluster(shop.directory / "shard", ["-m", 2, "--session-reserve", "50%"])
     shop.stack.callback(shard.stop)
     shard.start()
     process = follow(shop, "sharded")
