@@ -24,17 +24,22 @@ FIRST_VALUES = {
 }
 
 
-def helm(values: Manifest, chart: pathlib.Path, release: str) -> subprocess.CompletedProcess[str]:
-    command = ["helm", "template", release, str(chart), "--values", "-"]
+def helm(
+    values: Manifest, chart: pathlib.Path, release: str, *options: str
+) -> subprocess.CompletedProcess[str]:
+    command = ["helm", "template", release, str(chart), "--values", "-", *options]
     return subprocess.run(
         command, input=json.dumps(values), check=False, capture_output=True, text=True
     )
 
 
 def render(
-    values: Manifest, chart: pathlib.Path = CHART, release: str = "raftcached"
+    values: Manifest,
+    chart: pathlib.Path = CHART,
+    release: str = "raftcached",
+    options: tuple[str, ...] = (),
 ) -> list[Manifest]:
-    ended = helm(values, chart, release)
+    ended = helm(values, chart, release, *options)
     if ended.returncode:
         raise RuntimeError(f"{values}: {ended.stderr}")
     return [each for each in yaml.safe_load_all(ended.stdout) if each]
@@ -93,6 +98,11 @@ def check_manifests() -> None:
     """The chart must give what the manifests contain."""
     cases: dict[str, Manifest] = {
         "": {},
+        "sessions": {
+            "sessionReserve": "50%",
+            "priorityClassName": "raftcached",
+            "agentTolerations": [{"operator": "Exists"}],
+        },
         "disks": {"disk": "4Gi"},
         "secret": {"secret": "raftcached"},
         "disks certificates": {"disk": "4Gi", "certificates": True},
@@ -186,7 +196,22 @@ def check_backup() -> None:
 
 
 def check_refusals() -> None:
+    auth = {"enabled": True, "password": "secret"}
+    login = {"schedule": "@daily", "disk": "1Gi", "extraArgs": ["--from-password=/secret/login"]}
     cases: list[tuple[Manifest, str]] = [
+        ({"auth": {"enabled": True}}, "exactly one"),
+        ({"auth": auth | {"existingSecret": "users"}}, "exactly one"),
+        ({"auth": auth | {"secondPassword": "a\nroot:b"}}, "one line"),
+        ({"auth": auth | {"password": "é" * 124}}, "254 bytes"),
+        ({"auth": auth | {"password": "a:b"}}, "colon"),
+        ({"auth": auth | {"password": "a:b", "protocol": "text"}}, ""),
+        ({"auth": auth | {"username": "a:b"}}, "username"),
+        ({"auth": auth, "backup": login}, "need no login"),
+        ({"backup": login}, ""),
+        ({"tls": {"enabled": True}}, "tls.existingSecret"),
+        ({"issuerRef": {"name": "peers"}}, "certificates=true"),
+        ({"metrics": {"podMonitor": {"interval": "1m"}}}, "interval"),
+        ({"metrics": {"prometheusRule": {"enabled": True}}}, "need a job"),
         ({"memory": 4096, "disk": "1Gi"}, "too small"),
         ({"memory": 512, "disk": "1663Mi"}, "too small"),
         ({"memory": 512, "disk": "1.7G"}, "too small"),

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from chart import check_chart
+from chart_platform import check_platform
 from clients import Client, Endpoint, Proxy, Standstill
 from cluster import http_get, wait_until
 from controllers import DaemonSet, StatefulSet
@@ -291,6 +292,7 @@ def main(chosen: list[str]) -> int:
     sidecar = load("application.yaml", "certificates")
     checks: dict[str, Callable[[], None]] = {
         "chart": check_chart,
+        "platform": check_platform,
         "schemas": check_schemas,
         "memory": check_memory,
         "policy": check_policy,

@@ -112,39 +112,53 @@ class Client(threading.Thread):
         value = str(number).encode().ljust(200)
         unknown = self.unknown.setdefault(key, set())
         unknown.add(number)
-        reply = self.ask(b"set %s 0 0 %d\r\n%s\r\n" % (key.encode(), len(value), value), b"\r\n")
-        if reply != b"STORED\r\n":
-            raise OSError(reply.decode())
+        self.store(key, value)
         unknown.discard(number)
         self.acknowledged[key] = number
 
-    def read(self, key: str) -> None:
+    def store(self, key: str, value: bytes) -> None:
+        reply = self.ask(b"set %s 0 0 %d\r\n%s\r\n" % (key.encode(), len(value), value), b"\r\n")
+        if reply != b"STORED\r\n":
+            raise OSError(reply.decode(errors="replace"))
+
+    def fetch(self, key: str) -> bytes | None:
         reply = self.ask(b"get %s\r\n" % key.encode(), b"END\r\n")
         if not reply.endswith(b"END\r\n"):
             raise OSError(reply.decode())
-        found = int(reply.split(b"\r\n")[1]) if reply.startswith(b"VALUE") else None
+        return reply.split(b"\r\n")[1] if reply.startswith(b"VALUE") else None
+
+    def read(self, key: str) -> None:
+        value = self.fetch(key)
+        found = None if value is None else int(value)
         expected = self.acknowledged.get(key)
         if found != expected and found not in self.unknown.get(key, set()):
             self.lost.append(f"{key}: {found} instead of {expected}")
 
     def read_all(self, endpoint: Endpoint) -> None:
         """Reads each key once from one endpoint; for the thread that has stopped the client."""
-        self.connection = socket.create_connection(endpoint, REPLY_S)
+        self.connection = self.connect(endpoint)
         for key in self.acknowledged:
             self.read(key)
         self.disconnect()
 
-    def ask(self, request: bytes, end: bytes) -> bytes:
-        """Sends a request, and reads until `end` or an error."""
+    def connect(self, endpoint: Endpoint) -> socket.socket:
+        return socket.create_connection(endpoint, REPLY_S)
+
+    def connected(self) -> socket.socket:
         if self.connection is None:
             endpoints = self.endpoints()
             if not endpoints:
                 raise OSError("the service has no endpoint")
-            self.connection = socket.create_connection(random.choice(endpoints), REPLY_S)
-        self.connection.sendall(request)
+            self.connection = self.connect(random.choice(endpoints))
+        return self.connection
+
+    def ask(self, request: bytes, end: bytes) -> bytes:
+        """Sends a request, and reads until `end` or an error."""
+        connection = self.connected()
+        connection.sendall(request)
         reply = b""
         while not reply.endswith(end) and not (b"ERROR" in reply and reply.endswith(b"\r\n")):
-            received = self.connection.recv(1 << 16)
+            received = connection.recv(1 << 16)
             if not received:
                 raise OSError("disconnected")
             reply += received

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import functools
+import http.client
 import json
 import os
 import secrets
 import ssl
 import subprocess
-import urllib.request
+import threading
 
 from clients import Endpoint
 from cluster import Process, wait_until
@@ -19,6 +21,7 @@ CORE = f"/api/v1/namespaces/{NAMESPACE}"
 CERTIFICATE, KEY, CONFIG = WORK / "api.crt", WORK / "api.key", WORK / "kubeconfig"
 TOKEN = secrets.token_hex()
 START_S = 90
+ONE_REQUEST = threading.Lock()
 
 SETUP = f"""
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -addext subjectAltName=IP:127.0.0.1 \
@@ -56,21 +59,34 @@ def start_control_plane() -> None:
     start(f"kube-scheduler {CLIENT}")
 
 
+@functools.cache
+def connection() -> http.client.HTTPSConnection:
+    """All requests share a connection, because a handshake costs more than a request."""
+    trust = ssl.create_default_context(cafile=CERTIFICATE)
+    address = SERVER.removeprefix("https://")
+    return http.client.HTTPSConnection(address, timeout=START_S, context=trust)
+
+
 def api(path: str, method: str = "GET", body: Manifest | None = None) -> Manifest:
     kind = "merge-patch+json" if method == "PATCH" else "json"
     headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": f"application/{kind}"}
-    data = json.dumps(body).encode() if body else None
-    request = urllib.request.Request(SERVER + path, data, headers, method=method)
-    trust = ssl.create_default_context(cafile=CERTIFICATE)
-    with urllib.request.urlopen(request, timeout=START_S, context=trust) as reply:
-        return json.load(reply)
+    with ONE_REQUEST:
+        connection().request(method, path, json.dumps(body) if body else None, headers)
+        reply = connection().getresponse()
+        text = reply.read()
+    if reply.status >= 400:
+        raise OSError(f"{method} {path}: {text.decode()}")
+    return json.loads(text)
 
 
 def endpoints(service: str) -> list[Endpoint]:
     """The ready pods that Kubernetes has put behind a service."""
     path = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
     return [
-        (each["addresses"][0], part["ports"][0]["port"])
+        (
+            each["addresses"][0],
+            next(port["port"] for port in part["ports"] if port["name"] != "redis"),
+        )
         for part in api(f"{path}?labelSelector=kubernetes.io/service-name={service}")["items"]
         for each in part["endpoints"] or []
         if each["conditions"]["ready"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import itertools
 import json
@@ -44,6 +45,13 @@ class Image:
         program = self.layer / "usr/local/bin/raftcached"
         program.write_bytes(pathlib.Path(os.environ["RAFTCACHED_BIN"]).read_bytes())
         program.chmod(0o755)
+        self.layers_by_tag: dict[str, pathlib.Path] = {}
+
+    def add_tag(self, tag: str, program: pathlib.Path) -> None:
+        """Gives the containers of one image another program than the one under test."""
+        layer = WORK / f"image-{len(self.layers_by_tag)}"
+        self.layers_by_tag[tag] = shutil.copytree(self.layer, layer, symlinks=True)
+        shutil.copyfile(program, layer / "usr/local/bin/raftcached")
 
 
 @dataclasses.dataclass
@@ -54,6 +62,15 @@ class Surroundings:
     network: Network
     services: list[Manifest]
     secrets: dict[str, dict[str, bytes]]
+
+    def secret_files(self, source: Manifest) -> dict[str, bytes]:
+        """The files that a volume takes from a Secret, which may not have been issued yet."""
+        name = source.get("secretName") or source["name"]
+        if source.get("optional") and name not in self.secrets:
+            return {}
+        wait_until(f"the Secret {name} exists", lambda: name in self.secrets, GRACE_S)
+        files = self.secrets[name]
+        return {item["path"]: files[item["key"]] for item in source.get("items", [])} or files
 
 
 def service_links(services: Iterable[Manifest]) -> dict[str, str]:
@@ -88,7 +105,7 @@ def give_to_group(path: pathlib.Path, group: int, writable: bool) -> None:
 class Container:
     """One process that is probed, and started again when it ends or hangs."""
 
-    def __init__(self, pod: Pod, spec: Manifest) -> None:
+    def __init__(self, pod: Pod, spec: Manifest, runs_once: bool = False) -> None:
         self.pod = pod
         self.spec = spec
         self.log = WORK / f"{pod.id}.{spec['name']}.log"
@@ -98,6 +115,8 @@ class Container:
         self.process: subprocess.Popen[bytes]
         self.pid = 0
         self.start()
+        if runs_once:
+            return
         self.threads = [threading.Thread(target=self.keep_running, daemon=True)]
         for kind in self.passed:
             probe = threading.Thread(target=self.probe, args=(kind,), daemon=True)
@@ -111,7 +130,12 @@ class Container:
         if self.pod.spec.get("enableServiceLinks", True):
             environment |= service_links(around.services)
         for variable in self.spec.get("env", []):
-            if "valueFrom" in variable:
+            if source := variable.get("valueFrom", {}).get("secretKeyRef"):
+                files = around.secrets[source["name"]]
+                if source.get("optional") and source["key"] not in files:
+                    continue
+                value = files[source["key"]].decode()
+            elif "valueFrom" in variable:
                 path = variable["valueFrom"]["fieldRef"]["fieldPath"]
                 value = {"metadata.name": self.pod.name, "metadata.namespace": NAMESPACE}[path]
             else:
@@ -142,7 +166,8 @@ class Container:
         layer, upper, work = root / "layer", root / "upper", root / "work"
         for directory in (root / "root", layer, upper, work):
             directory.mkdir(parents=True, exist_ok=True)
-        options = f"lowerdir={layer}:{image.layer}:/"
+        files = image.layers_by_tag.get(self.spec["image"], image.layer)
+        options = f"lowerdir={layer}:{files}:/"
         if not self.spec.get("securityContext", {}).get("readOnlyRootFilesystem"):
             options += f",upperdir={upper},workdir={work}"
         group = self.pod.memory_group(self.spec)
@@ -173,8 +198,14 @@ class Container:
             # fmt: on
         self.starts += 1
         children = pathlib.Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
-        wait_until(f"{self.pod.name} is forked", lambda: children.read_text().split(), GRACE_S)
-        self.pid = int(children.read_text().split()[0])
+
+        def is_forked() -> bool:
+            # A short command may have ended before its process is seen.
+            if found := children.read_text().split():
+                self.pid = int(found[0])
+            return bool(found) or self.process.poll() is not None
+
+        wait_until(f"{self.pod.name} is forked", is_forked, GRACE_S)
 
     def keep_running(self) -> None:
         while True:
@@ -234,10 +265,9 @@ class Container:
             self.execute(hook["exec"]["command"], timeout_s)
 
     def signal(self, number: signal.Signals) -> None:
-        try:
-            os.kill(self.pid, number)
-        except ProcessLookupError:
-            pass
+        with contextlib.suppress(ProcessLookupError):
+            if self.pid:
+                os.kill(self.pid, number)
 
 
 class Pod:
@@ -267,9 +297,10 @@ class Pod:
         self.make_volumes()
         self.containers: list[Container] = []
         for container in self.spec.get("initContainers", []):
-            if container.get("restartPolicy") != "Always":
-                raise ValueError(f"{container['name']}: only agents are supported here")
-            self.containers.append(Container(self, container))
+            if container.get("restartPolicy") == "Always":
+                self.containers.append(Container(self, container))
+            elif Container(self, container, runs_once=True).process.wait():
+                raise RuntimeError(f"{name}: the init container {container['name']} has failed")
         for container in self.spec["containers"]:
             # An application is played by a client of the test.
             if "raftcached" in container["image"]:
@@ -282,7 +313,7 @@ class Pod:
             if "persistentVolumeClaim" not in volume:
                 path = self.volumes[volume["name"]] = WORK / f"{self.id}.volumes" / volume["name"]
                 path.mkdir(parents=True)
-                if "secret" not in volume:
+                if "emptyDir" in volume:
                     path.chmod(0o777)
         self.update_secrets()
         for path in self.volumes.values():
@@ -295,14 +326,14 @@ class Pod:
 
     def update_secrets(self) -> None:
         for volume in self.spec.get("volumes", []):
-            if "secret" in volume:
-                self.write_secret(self.volumes[volume["name"]], volume["secret"])
+            if source := volume.get("secret") or volume.get("projected"):
+                self.write_secret(self.volumes[volume["name"]], source)
 
     def write_secret(self, path: pathlib.Path, secret: Manifest) -> None:
         """Each file is a symbolic link to one behind `..data`, so that all change at once."""
-        files = self.around.secrets[secret["secretName"]]
-        if "items" in secret:
-            files = {item["path"]: files[item["key"]] for item in secret["items"]}
+        files: dict[str, bytes] = {}
+        for source in secret.get("sources", [{"secret": secret}]):
+            files |= self.around.secret_files(source["secret"])
         if files == self.secrets.get(path):
             return
         self.secrets[path] = files

@@ -57,7 +57,7 @@ class Machines:
         started = set()
         while True:
             self.by_uid = listed("pods", "uid")
-            for name, secret in listed("secrets").items():
+            for name, secret in listed("secrets?labelSelector=owner!=helm").items():
                 files = secret["data"].items()
                 self.around.secrets[name] = {file: base64.b64decode(text) for file, text in files}
             for name in ("raftcached", "raftcached-nodes", "raftcached-ready"):

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 
+import cluster
 from clients import KEYS, Client
 from cluster import Report, wait_until
 from control_plane import endpoints, listed, start_control_plane
@@ -89,8 +90,8 @@ class Reader:
         self.client.acknowledged.clear()
 
     def start(self) -> None:
-        self.type("kubectl apply", "kubectl rollout status")
-        assert "raftcached-2" in self.type("kubectl exec raftcached-0 -- raftcached status")
+        self.type("kubectl create priorityclass", "sed", "kubectl rollout status")
+        assert "session keys" in self.type("kubectl exec raftcached-0 -- raftcached status")
         self.expect()
         used = {self.machines.pods[f"raftcached-{n}"].spec["nodeName"] for n in range(3)}
         assert len(used) == MACHINES, used
@@ -253,10 +254,13 @@ class Reader:
 
 def show_logs() -> None:
     print(subprocess.getoutput(f"tail -n {LINES_SHOWN} $(ls -t *.log | head)"))
+    print(subprocess.getoutput("kubectl get pods; kubectl exec raftcached-0 -- raftcached status"))
 
 
 def start_machines() -> Machines:
     """Starts a control plane with machines, and enters a folder from which `dist` is seen."""
+    # Conditions here ask the API server or run kubectl, which would take the CPU from the nodes.
+    cluster.POLL_S = 0.3
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     around = Surroundings(Image(), Network((4,)), [], {})
     os.environ["PATH"] = f"{around.image.layer}/usr/local/bin:{os.environ['PATH']}"

@@ -87,6 +87,9 @@ def check_older_subchart() -> None:
 class Operator(Reader):
     """Each step begins with the cluster that the step before has left."""
 
+    def new_client(self, name: str) -> Client:
+        return Client(name, lambda: endpoints("raftcached-agent"))
+
     def install(self) -> None:
         shell(f"helm install raftcached {CHART}")
         self.expect()
@@ -101,7 +104,7 @@ class Operator(Reader):
         last = self.machines.pods["raftcached-2"].containers[0]
         self.machines.held.add("raftcached-0")
         self.machines.pods["raftcached-0"].delete(grace_s=0)
-        self.client = Client("update", lambda: endpoints("raftcached-agent"))
+        self.client = self.new_client("update")
         wait_until("a new leader serves", lambda: last.probe_succeeds("readiness"), WAIT_S)
         self.client.start()
         shell(f"helm upgrade raftcached {CHART} --reuse-values --set {images}")

@@ -3,11 +3,12 @@
 # pods are replaced, upgraded, and end at the same moment.
 #
 # usage: tests/kubernetes/run.sh [CHECK...]
-#        tests/kubernetes/run.sh page | quorum
+#        tests/kubernetes/run.sh page | quorum | production [sasl | text | upgrade]...
 #
 # `page` types the commands of docs/kubernetes.md against a real control plane, which micromamba
-# installs. `quorum` checks there that the scheduler and updates keep the quorum. Both take minutes,
-# and are not among the default checks.
+# installs. `quorum` checks there that the scheduler and updates keep the quorum. `production`
+# follows docs/helm.md there, and builds release 0.4 unless RAFTCACHED_RELEASES has it. These
+# three take minutes, and are not among the default checks.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root,
 # iproute2, python3 and pip, compares the Helm chart if there is helm, and ends with "N passed, N
@@ -24,19 +25,31 @@ skip() {
 }
 unshare --mount --net --pid --fork true 2> /dev/null || skip "this machine gives no namespaces"
 
-if [ "$*" = page ] || [ "$*" = quorum ]; then
+if [ "$*" = page ] || [ "$*" = quorum ] || [ "${1-}" = production ]; then
     tools=$(realpath -m "$target/tools/control-plane")
-    if [ ! -x "$tools/bin/kube-apiserver" ]; then
+    if [ ! -x "$tools/bin/prometheus" ]; then
         command -v micromamba > /dev/null || skip "micromamba is not installed"
         # The version is fixed, because control_plane.py needs one of its feature gates.
+        # Debian's Prometheus cannot discover pods.
         micromamba create --quiet --yes --prefix "$tools" --channel conda-forge \
-            kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd openssl || exit 1
+            kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd openssl \
+            prometheus || exit 1
     fi
     [ -d "$tools/python/websockets" ] ||
         python3 -m pip install -qq --target "$tools/python" websockets==15.0.1 || exit 1
     # The environment is empty, so that no variable points kubectl or helm to another cluster.
     environment=(-i "PATH=$tools/bin:$PATH" "RAFTCACHED_BIN=$RAFTCACHED_BIN"
-        "PYTHONPATH=$tools/python:tests/shared:tests/machines")
+        "PYTHONPATH=$tools/python:tests/shared:tests/machines:tests/stores")
+    if [ "$1" = production ]; then
+        commit=$(awk '$2 == "0.4" { print $1 }' tests/versions.txt)
+        old="${RAFTCACHED_RELEASES-}/raftcached-$commit"
+        if [ ! -x "$old" ]; then
+            old="$target/tools/$commit/bin/raftcached"
+            [ -x "$old" ] || cargo install --locked --git "file://$PWD" --rev "$commit" \
+                --root "$target/tools/$commit" raftcached || exit 1
+        fi
+        environment+=("OLD_COMMIT=$commit" "OLD_BIN=$(realpath "$old")")
+    fi
     script=$1.py
 else
     schemas="$target/tools/kubernetes-validate"
@@ -50,7 +63,7 @@ else
             micromamba create --quiet --yes --prefix "$helm" --channel conda-forge kubernetes-helm
         PATH="$PATH:$helm/bin"
     fi
-    environment=("PYTHONPATH=$schemas:tests/shared")
+    environment=("PYTHONPATH=$schemas:tests/shared:tests/stores")
     script=checks.py
 fi
 

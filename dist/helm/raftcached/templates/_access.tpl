@@ -154,7 +154,7 @@ pod's image. It is empty if the pod needs none. */}}
           name: {{ quote $auth.existingPasswordSecret }}
           key: second-password
           optional: true
-  # With equal requests and limits, a pod keeps its QoS class and fits any ResourceQuota.
+  # With equal requests and limits, a pod keeps its QoS class.
   resources:
     requests: {cpu: 50m, memory: 32Mi}
     limits: {cpu: 50m, memory: 32Mi}

@@ -1,0 +1,267 @@
+"""Follows docs/helm.md, and upgrades from the chart of the last release; see run.sh."""
+
+from __future__ import annotations
+
+import json
+import os
+import pathlib
+import ssl
+import sys
+import uuid
+from dataclasses import replace
+
+import yaml
+from authority import Authority
+from clients import Client
+from cluster import Report, wait_until
+from control_plane import CORE, api, listed
+from kubelet import ROOT
+from logins import Login, LoginClient, admissions
+from machines import Machines
+from network import WORK
+from operators import OperatedPrometheus, define_kinds, issue_certificates
+from page import NEW, WAIT_S, pods, shell, show_logs, start_machines
+from pages import blocks
+from quorum import CHART, Operator
+from shown import commands_in
+
+PAGE = ROOT / "docs/helm.md"
+JOB = "raftcached@default/raftcached"
+RELEASED = "raftcached:0.4.0"
+REUSE = f"helm upgrade raftcached {CHART} --reuse-values"
+# Shells, printf, Kubernetes and Helm each give some of these characters a meaning.
+ODD_PASSWORD = "%s\\n$(NAME)'\"{{é}}*"
+
+
+class PlatformTeam(Operator):
+    """Each step begins with the cluster that the step before has left."""
+
+    def __init__(self, machines: Machines) -> None:
+        super().__init__(machines)
+        self.left = commands_in(PAGE.read_text())
+        for name, text in blocks(PAGE).items():
+            (WORK / f"{name}.yaml").write_text(text)
+        self.authority = Authority(WORK / "internal")
+        self.login = Login()
+        self.client = self.new_client("page")
+        self.prometheus: OperatedPrometheus
+
+    def new_client(self, name: str) -> Client:
+        return LoginClient(name, self.login)
+
+    def trust(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cafile=self.authority.certificate)
+
+    def wait_for_password(self, password: str, is_admitted: bool) -> None:
+        login = replace(self.login, password=password)
+        wait_until("all pods agree", lambda: admissions(login) == {is_admitted}, WAIT_S)
+
+    def roll_out(self, command: str) -> None:
+        shell(command)
+        shell("kubectl rollout status statefulset/raftcached")
+        shell("kubectl rollout status daemonset/raftcached-agent")
+
+    def prepare_a_restricted_namespace(self) -> None:
+        define_kinds()
+        shell("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
+        assert "violates PodSecurity" in shell("! kubectl run unrestricted --image=raftcached")
+        self.type("raftcached secret", "kubectl create secret", "(umask", "kubectl create secret")
+        self.type("kubectl apply", "kubectl create priorityclass")
+        issue_certificates("internal", self.authority)
+
+    def install_with_sasl_and_tls(self) -> None:
+        """The last machine is tainted and full, and must get an agent all the same."""
+        shell("kubectl taint node machine-2 team=shop:NoSchedule")
+        application = yaml.safe_load((ROOT / "dist/kubernetes/application.yaml").read_text())
+        containers = application["spec"]["template"]["spec"]["containers"]
+        containers[0]["resources"] = {"requests": {"cpu": "8"}}
+        filler = {"nodeName": "machine-2", "containers": containers}
+        metadata = {"name": "filler", "labels": {"app": "filler"}}
+        api(f"{CORE}/pods", "POST", {"metadata": metadata, "spec": filler})
+        self.type("helm install")
+        self.login.password = shell("cut -d: -f2 users").strip()
+        self.login.is_sasl, self.login.tls = True, self.trust()
+        self.expect()
+        assert "filler" not in listed("pods")
+        assert "session keys  256 MiB" in shell("kubectl exec raftcached-0 -- raftcached status")
+        shell("kubectl taint node machine-2 team-")
+
+    def refuse_other_clients(self) -> None:
+        for password in ("", "wrong"):
+            assert admissions(replace(self.login, password=password)) == {False}, password
+        assert admissions(replace(self.login, tls=None)) == {False}
+
+    def scrape_only_the_nodes(self) -> None:
+        self.prometheus = OperatedPrometheus(yaml.safe_load(blocks(PAGE)["scrape"]))
+        nodes = {(job, f"raftcached-{n}") for job in (JOB, "raftcached") for n in range(3)}
+        labels = self.prometheus.labels
+        wait_until("targets are up", lambda: labels("up == 1", "job", "instance") == nodes, WAIT_S)
+        assert len(self.prometheus.ask("targets")["activeTargets"]) == len(nodes)
+
+    def alert_for_this_release_alone(self) -> None:
+        """The page's other job has the same samples, as a second release would."""
+        alert = 'ALERTS{alertname="RaftcachedLoginsRefused",alertstate="firing"}'
+
+        def fires() -> bool:
+            admissions(replace(self.login, password="wrong"))
+            return bool(self.prometheus.labels(alert))
+
+        wait_until("the alert fires", fires, 2 * WAIT_S)
+        assert self.prometheus.labels(alert, "job", "namespace") == {(JOB, "default")}
+        assert self.prometheus.labels('{__name__=~".+:.+"}', "job") == {(JOB,)}
+        assert not self.prometheus.firing() & {"RaftcachedNotWatched", "RaftcachedAllDown"}
+        groups = self.prometheus.ask("rules")["groups"]
+        assert {rule["health"] for group in groups for rule in group["rules"]} == {"ok"}
+
+    def rotate_the_password_and_the_certificate(self) -> None:
+        """One connection stays open throughout."""
+        self.client.fetch("page:0")
+        old, update = self.login.password, self.take("kubectl create secret")
+        self.type("echo")
+        shell(update)
+        self.login.password = shell("tail -n 1 users | cut -d: -f2").strip()
+        self.wait_for_password(self.login.password, True)
+        assert admissions(replace(self.login, password=old)) == {True}
+        shell(f"sed -i 1d users && {update}")
+        self.wait_for_password(old, False)
+        self.authority = Authority(WORK / "renewed")
+        issue_certificates("internal", self.authority)
+        self.login.tls = self.trust()
+        self.wait_for_password(self.login.password, True)
+        assert self.client.fetch("page:0")
+        self.expect()
+
+    def restore_what_the_cron_job_saved(self) -> None:
+        shell("kubectl create job nightly --from=cronjob/raftcached-backup")
+        shell(f"kubectl wait job/nightly --for=condition=complete --timeout={WAIT_S - 10}s")
+        shell("kubectl delete job/nightly")
+        shell("kubectl exec raftcached-0 -- raftcached delete --prefix page:")
+        assert self.client.fetch("page:0") is None
+        shell(f"{REUSE} --wait --set backup.reader=true")
+        shell(
+            "kubectl exec raftcached-backup-reader -- sh -c 'cat /backups/*20*' "
+            "| kubectl exec -i raftcached-0 -- raftcached restore -"
+        )
+        shell(f"{REUSE} --set backup.reader=false")
+        self.expect()
+
+    def see_the_backup_in_prometheus(self) -> None:
+        labels = self.prometheus.labels
+        assert labels("max_over_time(raftcached_agent_last_backup_timestamp_seconds[1h])")
+        assert not labels("max_over_time(raftcached_agents_silent[1h]) > 0")
+
+    def uninstall(self) -> None:
+        self.uninstall_without_waiting_for_a_quorum()
+        shell("kubectl delete persistentvolumeclaim --all")
+
+    def install_with_a_text_password_and_client_certificates(self) -> None:
+        """The Secret has a bare password, and the pods have a user such as OpenShift assigns."""
+        secret = {"memcached-password": ODD_PASSWORD + "\r\n"}
+        api(f"{CORE}/secrets", "POST", {"metadata": {"name": "bare"}, "stringData": secret})
+        auth = {"existingSecret": "", "existingPasswordSecret": "bare"}
+        values = {
+            "auth": auth | {"protocol": "text", "username": "shop"},
+            "tls": {"authClients": True},
+            "podSecurityContext": {"runAsUser": 1000650000, "runAsGroup": 0, "fsGroup": 1000650000},
+        }
+        (WORK / "text.json").write_text(json.dumps(values))
+        shell(f"helm install raftcached {CHART} --values production.yaml,peers.yaml,text.json")
+        issue_certificates("raftcached-peers", Authority(WORK / "peers"))
+        self.login.password, self.login.is_sasl, self.login.tls = ODD_PASSWORD, False, self.trust()
+        self.login.tls.load_cert_chain(*self.authority.issue("shop", ["DNS:shop"]))
+        self.expect()
+        assert admissions(replace(self.login, tls=self.trust())) == {False}
+
+    def add_a_second_bare_password(self) -> None:
+        api(f"{CORE}/secrets/bare", "PATCH", {"stringData": {"second-password": "next"}})
+        self.roll_out(self.take("kubectl rollout restart"))
+        self.expect()
+        assert admissions(replace(self.login, password="next")) == {True}
+
+    def install_the_last_release(self) -> None:
+        """The nodes have no disks, so only a correct update keeps the items."""
+        self.machines.around.image.add_tag(RELEASED, pathlib.Path(os.environ["OLD_BIN"]))
+        shell(f"mkdir -p last && git -C {ROOT} archive $OLD_COMMIT:dist/helm | tar -x -C last")
+        values = f"image={RELEASED},secret=raftcached,backup.schedule=@daily,backup.disk=1Gi"
+        shell(f"helm install raftcached last/raftcached --set {values}")
+        self.login.password, self.login.is_sasl, self.login.tls = "", False, None
+        self.expect(image=RELEASED, agent_image=RELEASED)
+        assert "0.4.0" in shell("kubectl exec raftcached-0 -- raftcached --version")
+
+    def upgrade_only_the_chart_without_a_restart(self) -> None:
+        before = pods("raftcached"), pods("raftcached-agent")
+        assert "set quorumWaitSeconds=3600" in shell(f"{REUSE} --wait")
+        assert (pods("raftcached"), pods("raftcached-agent")) == before
+        shell("helm rollback raftcached --wait")
+
+    def upgrade_nodes_under_load(self, command: str) -> None:
+        load = self.new_client(f"load-{uuid.uuid4()}")
+        load.start()
+        self.roll_out(f"{command} --set image={NEW},agentImage={RELEASED}")
+        load.stop()
+        assert load.replies and not load.errors and not load.lost, (load.errors, load.lost)
+        self.expect(image=NEW, agent_image=RELEASED)
+
+    def upgrade_with_new_defaults_and_roll_back(self) -> None:
+        self.upgrade_nodes_under_load(f"helm upgrade raftcached {CHART} --set secret=raftcached")
+        self.roll_out("helm rollback raftcached 1")
+        self.expect(image=RELEASED, agent_image=RELEASED)
+
+    def upgrade_with_reused_values(self) -> None:
+        self.upgrade_nodes_under_load(REUSE)
+
+    def add_passwords_and_tls_to_reused_values(self) -> None:
+        auth = "auth.enabled=true,auth.username=shop,auth.password=first"
+        tls = "tls.enabled=true,tls.existingSecret=raftcached-tls"
+        self.roll_out(f"{REUSE} --set agentImage=,{auth},{tls}")
+        self.login.password, self.login.is_sasl, self.login.tls = "first", True, self.trust()
+        self.expect(image=NEW, agent_image=NEW)
+        before = pods("raftcached"), pods("raftcached-agent")
+        shell(f"{REUSE} --set auth.secondPassword=second")
+        self.wait_for_password("second", True)
+        self.expect(image=NEW, agent_image=NEW)
+        assert (pods("raftcached"), pods("raftcached-agent")) == before
+
+    def account_for_all_commands(self) -> None:
+        assert not self.left, f"no step types {self.left}"
+
+
+def main(chosen: list[str]) -> int:
+    team, report = PlatformTeam(start_machines()), Report()
+    parts = {
+        "sasl": [
+            team.install_with_sasl_and_tls,
+            team.refuse_other_clients,
+            team.scrape_only_the_nodes,
+            team.restore_what_the_cron_job_saved,
+            team.see_the_backup_in_prometheus,
+            team.alert_for_this_release_alone,
+            team.rotate_the_password_and_the_certificate,
+            team.update_while_a_pod_is_down,
+        ],
+        "text": [
+            team.install_with_a_text_password_and_client_certificates,
+            team.refuse_other_clients,
+            team.restore_what_the_cron_job_saved,
+            team.add_a_second_bare_password,
+            team.update_while_a_pod_is_down,
+        ],
+        "upgrade": [
+            team.install_the_last_release,
+            team.upgrade_only_the_chart_without_a_restart,
+            team.upgrade_with_new_defaults_and_roll_back,
+            team.upgrade_with_reused_values,
+            team.add_passwords_and_tls_to_reused_values,
+        ],
+    }
+    steps = [team.prepare_a_restricted_namespace]
+    for name in chosen or parts:
+        steps += [*parts[name], team.uninstall]
+    if {"sasl", "text"} <= set(chosen or parts):
+        steps.append(team.account_for_all_commands)
+    report.check_steps("helm", steps, show_logs)
+    return int(report.finish())
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[2:]))
