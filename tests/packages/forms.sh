@@ -93,6 +93,8 @@ address_is_missing() {
     [ -z "$(ls /var/lib/raftcached-backup@typo)" ]
 }
 
+has_tried() { [ "$(journalctl --unit raftcached@backup | grep -c "Dependency failed")" -ge "$1" ]; }
+
 instance_recovers() {
     local client reply
     exec {client}<> /dev/tcp/127.0.0.1/11310
@@ -105,7 +107,10 @@ instance_recovers() {
     mv /var/lib/raftcached@backup /away
     add_late_disk backup
     mv "$own/agent.secret" /tmp
-    fails systemctl start raftcached@backup
+    # More attempts than systemd's default limit.
+    for _ in {1..7}; do fails systemctl restart raftcached@backup; done
+    # The mount fails at once, while the retry unit still runs.
+    soon has_tried 13
     fails systemctl restart raftcached-agent@backup
     has first 11210
     mv /tmp/agent.secret "$own"
