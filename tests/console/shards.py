@@ -9,6 +9,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -86,6 +87,15 @@ class Console:
         for line in ("p50", "p99"):
             self.see(f"the latency graph has {line}", f"#{line}", r"[\d.]+ m?s")
         self.save("healthy", DESKTOP)
+
+    def look_at_flush(self) -> None:
+        sets = "".join(f"set sess:{n} 0 0 1 noreply\r\n1\r\n" for n in range(10))
+        with socket.create_connection((HOST, self.own.client_ports[0]), PATIENCE_S) as client:
+            client.sendall(f"{sets}flush_all\r\n".encode())
+            assert client.makefile().readline() == "OK\n"
+        for title in (self.own_title, self.other_title):
+            for card in ("Last flush", "Started empty"):
+                self.see(f"{card} has its time", "#sessions", rf"{card}\s*in {title}\s+\d.* ago")
 
     def look_at_cut_agent(self) -> None:
         self.see("the banner names the agent", "#verdict", f"^ALARM: .*{AGENT}.*Nodes: OK")
@@ -190,6 +200,7 @@ def main(pictures: str | None = None) -> None:
         console = Console(browser.open(f"http://{host}/"), own, other, pictures)
         console.page.resize(DESKTOP)
         console.look_at_health()
+        console.look_at_flush()
         # To the nodes, a frozen agent is one behind a cut: its connections stay open and silent.
         assert agent.child
         agent.child.send_signal(signal.SIGSTOP)
