@@ -25,6 +25,7 @@ sys.path.insert(0, str(HERE.parent / "shared"))
 
 import balanced  # noqa: E402
 import cluster  # noqa: E402
+import cookies  # noqa: E402
 import day  # noqa: E402
 import limiters  # noqa: E402
 import oauth  # noqa: E402
@@ -65,6 +66,7 @@ class Scenario(scenario.Scenario):
         options = reserves.node_options(store) if arguments.kind == "raftcached" else []
         super().__init__(arguments.kind, directory, options)
         self.has_reserve, self.reserve = bool(options), None
+        self.found_key = None
         self.store, self.front_name = store, arguments.front or store.front
         self.is_balanced = store.servers > 1 and not store.is_limiter
         settings = store.settings | dict(arguments.set)
@@ -131,6 +133,9 @@ class Scenario(scenario.Scenario):
                     raise RuntimeError(f"a login failed: {fault}")
             if self.has_reserve:
                 self.reserve = reserves.check(self.backend, len(self.guests + self.users))
+                if self.store.name in cookies.RECIPES:
+                    cookie = self.users[0].session()
+                    self.found_key = cookies.check(self.backend, self.store, cookie)
             self.broken = {claim: play(self.user()) for claim, play in self.promises.items()}
             for visitor in self.workers:
                 visitor.start()
@@ -291,6 +296,8 @@ def judge(report, played):
         return
     if played.has_reserve:
         report.check(f"{name}: the documented reserve holds the sessions", *played.reserve)
+    if played.found_key:
+        report.check(f"{name}: the page leads from a cookie to its key", *played.found_key)
     faults = []
     for phase in dict(played.phases):
         # A click belongs to the phase in which it ended, because a kill hits pages in flight.

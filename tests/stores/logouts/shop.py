@@ -8,11 +8,11 @@ import re
 import socket
 import subprocess
 import time
-import urllib.parse
 from collections.abc import Callable, Iterable
 from typing import Any
 
 import cluster
+import cookies
 import stores
 import users
 from prometheus import Prometheus
@@ -142,10 +142,8 @@ def run(*words: object) -> str:
 
 
 def key_of(user: users.User) -> str:
-    """Follows "Find a session" on the store's page."""
-    if user.cookie_name == "PHPSESSID":
-        return f"memc.sess.key.{urllib.parse.unquote(user.session())}"
-    return "sess:" + user.session().removeprefix("s%3A").partition(".")[0]
+    name = "php" if user.cookie_name == "PHPSESSID" else "express-redis"
+    return cookies.key_of(name, user.session())
 
 
 def talk(port: int, *lines: str) -> str:
