@@ -49,7 +49,8 @@ pub(crate) struct BackupOptions {
 
     /// Directory for the temporary list of keys
     ///
-    /// The default is the directory of the backup, and for a pipe $TMPDIR, /var/tmp or /tmp.
+    /// The default is the directory of the backup, and for a pipe or a FUSE mount $TMPDIR, /var/tmp
+    /// or /tmp.
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
@@ -105,8 +106,11 @@ pub(crate) fn run(options: &BackupOptions) -> anyhow::Result<u8> {
     if let Some(keep) = options.keep {
         retention::prune_before(&path, keep.get(), pace)?;
     }
-    let spool_dir = options.spool_dir.as_deref().or(output.path().map(directory_of));
-    let spool = Spool::new(GuardedFile::temporary(spool_dir, &admins)?, before.item_count);
+    let spool = match (options.spool_dir.as_deref(), output.path()) {
+        (None, Some(path)) => GuardedFile::temporary_near(directory_of(path), &admins),
+        (dir, _) => GuardedFile::temporary(dir, &admins),
+    };
+    let spool = Spool::new(spool?, before.item_count);
     let count = match (save(&mut reader, spool, &mut file, &name), signal_status()) {
         // SIGTERM and SIGHUP keep the status that they have without a handler.
         (Err(error), Some(status)) if status != EXIT_INTERRUPTED => {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use nix::sys::statfs::{FUSE_SUPER_MAGIC, statfs};
 use replication::SEGMENT_LEN_DEFAULT as SEGMENT_LEN;
 use rustix::fs::{StatVfs, fstatvfs};
 
@@ -70,6 +71,17 @@ impl GuardedFile {
             let dir = dir.unwrap_or(Path::new("/tmp")).display();
             format!("cannot create a temporary file in {dir} (see --spool-dir)")
         })
+    }
+
+    /// As [`GuardedFile::temporary`] in `dir`, but a FUSE mount is the last choice, because one of
+    /// an object store may be unable to read the file back, and may keep it.
+    pub(super) fn temporary_near(dir: &Path, admins: &[HostPort]) -> anyhow::Result<Self> {
+        if statfs(dir).is_ok_and(|it| it.filesystem_type() == FUSE_SUPER_MAGIC)
+            && let Ok(file) = Self::temporary(None, admins)
+        {
+            return Ok(file);
+        }
+        Self::temporary(Some(dir), admins)
     }
 
     pub(super) fn is_beside_node(&self) -> bool {
