@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pathlib
+import shutil
 import subprocess
 
 from cluster import wait_until
@@ -47,6 +48,9 @@ class Server(Machine):
         query = f"dpkg-query --admindir {base}/var/lib/dpkg --status libc6 passwd"
         records = f"{query} | grep -E '^(({fields}):|$)'"
         run("bash", "-c", f"{records} > {self.root}/var/lib/dpkg/status")
+        # A new folder hides the host's, where a running installation would look interrupted.
+        shutil.rmtree(self.root / "var/lib/dpkg/updates")
+        (self.root / "var/lib/dpkg/updates").mkdir()
         if not CGROUPS.exists():
             CGROUPS.mkdir()
             run("mount", "-t", "cgroup2", "cgroup2", CGROUPS)
@@ -90,6 +94,7 @@ def package(source: pathlib.Path, program: str, name: str) -> pathlib.Path:
     environment = {"CARGO_TARGET_DIR": str(WORK / name), "DPKG_DEB_COMPRESSOR_TYPE": "none"}
     # Without the sources of libraries, the script skips their notices.
     environment |= {"CARGO_HOME": str(WORK / "cargo"), "PATH": os.environ["PATH"]}
+    environment["CARGO_NET_OFFLINE"] = "true"
     words = [str(source / "dist/build"), "--program", program]
     subprocess.run(words, env=environment, check=True, capture_output=True)
     return WORK / name / "packages"
