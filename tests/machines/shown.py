@@ -31,6 +31,7 @@ ELSEWHERE = {
     "../fuzz/README.md": {"": "developers"},
     "docker.md": {"docker compose ": "docker", "docker build ": "docker"},
     "growing.md": {"sudo raftcached grow ": "machines", "sudo raftcached shrink ": "machines"},
+    "helm.md": {"": "helm"},
     "kubernetes.md": {
         "docker build ": "docker",
         "kubectl ": "kubectl",
@@ -81,7 +82,15 @@ ELSEWHERE = {
 
 # These stages notice a new command themselves. For any other stage, a prefix stands for one
 # command, or for as many as COUNTS says.
-SELF_CHECKING = {"applications", "cluster:readme", "developers", "docker", "kubectl", "packages"}
+SELF_CHECKING = {
+    "applications",
+    "cluster:readme",
+    "developers",
+    "docker",
+    "helm",
+    "kubectl",
+    "packages",
+}
 COUNTS = {
     ("growing.md", "sudo raftcached grow "): 3,
     ("operating/upgrade.md", ""): 9,
