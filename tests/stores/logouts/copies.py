@@ -124,4 +124,4 @@ def warnings(shop: Shop) -> None:
     )
 
 
-SCENES = (forgotten_target, signals, emptied_target, flushed_restore, lost_shard, warnings)
+SCENES = (forgotten_target, signals, emptied_target, flushed_restore, warnings)

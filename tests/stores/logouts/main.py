@@ -25,7 +25,8 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
         try:
             shop = Shop(pathlib.Path(directory), pathlib.Path(sys.argv[1]), report, stack)
-            for scene in (*losses.SCENES, *copies.SCENES, *audit.SCENES):
+            # The small shard comes last, because it lowers the ceiling of `cache_memlimit`.
+            for scene in (*losses.SCENES, *copies.SCENES, *audit.SCENES, copies.lost_shard):
                 scene(shop)
         except Exception:
             scenario.print_ends(directory)
