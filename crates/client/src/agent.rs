@@ -309,6 +309,7 @@ impl Agent {
             let name_of = |id| view.members.get(&id).map(|member| member.name.as_str());
             each("cluster_id", &view.cluster);
             each("term", &view.term);
+            each("has_moving_agent", &u8::from(view.has_moving_agent));
             each("leader", &name_of(view.leader).unwrap_or_default());
             for member in view.members.values() {
                 each(&format!("node:{}", member.name), &member.client);

@@ -122,6 +122,7 @@ def warnings(shop: Shop) -> None:
     shop.expect_soon(
         "so does backup on a node", lambda: run(*backup), "stderr: .*not saved.*exit 0"
     )
+    shop.expect_soon("and on another agent", lambda: shop.run("backup", "/dev/null"), "not saved")
 
 
 SCENES = (forgotten_target, signals, emptied_target, flushed_restore, warnings)

@@ -348,6 +348,7 @@ impl Lookout {
                 known.state_version
             }),
             has_old_agents: !reply.old_agents.is_empty(),
+            has_moving_agent: reply.has_moving_agent,
             heard_at: Some(self.heard_at),
         });
         Some(())

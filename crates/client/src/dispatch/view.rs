@@ -40,6 +40,8 @@ pub(crate) struct ClusterView {
     pub(crate) state_version: u8,
     /// Whether agents call that cannot follow a map of the keys.
     pub(crate) has_old_agents: bool,
+    /// Whether an agent with `--move-from` calls.
+    pub(crate) has_moving_agent: bool,
     /// When a node reported this view; `None`: no node has answered yet.
     pub(crate) heard_at: Option<Instant>,
 }
