@@ -43,14 +43,10 @@ install_php() {
     micromamba create --quiet --yes --prefix "$1" --channel conda-forge "php=$(basename "$1")"
 }
 
-# Unpacks the Symfony and Laravel of Debian 13, with package lists apart from the machine's.
+# Unpacks the Symfony and Laravel of Debian 13.
 install_frameworks() {
-    local apt=(apt-get -qq -o "Dir::Etc::sourcelist=$1/sources.list" -o Dir::Etc::sourceparts=-
-        -o "Dir::State::lists=$1/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$1")
-    mkdir -p "$1"/{lists,archives}/partial
-    echo "deb http://deb.debian.org/debian trixie main" > "$1/sources.list"
-    "${apt[@]}" update
-    "${apt[@]}" install --download-only --no-install-recommends \
+    "$root/tests/run" --install debian-archive-keyring
+    debian_apt "$1" trixie install --download-only --no-install-recommends \
         php-laravel-framework php-symfony-{framework-bundle,security-bundle,yaml}
     find "$1/archives" -name 'php-*_all.deb' -exec dpkg --extract {} "$1" ';'
     find "$1/usr" -name autoload.php -exec sed -i 's|/usr/share/php/||g' {} +

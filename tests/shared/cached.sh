@@ -31,3 +31,16 @@ install_node() {
     cp "$(dirname "$2")/package.json" "$2" "$1"
     npm ci --silent --no-audit --no-fund --ignore-scripts --prefix "$1"
 }
+
+# debian_apt DIRECTORY SUITES ARGUMENT...: runs apt-get in a directory, with the package lists of
+# these Debian suites instead of the machine's. A pinned file would vanish with its next version.
+debian_apt() (
+    local suite keys=/usr/share/keyrings/debian-archive-keyring.gpg
+    local apt=(apt-get -qq -o "Dir::Etc::sourcelist=$1/sources.list" -o Dir::Etc::sourceparts=-
+        -o "Dir::State::lists=$1/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$1")
+    mkdir -p "$1"/{lists,archives}/partial
+    for suite in $2; do
+        echo "deb [signed-by=$keys] http://deb.debian.org/debian $suite main"
+    done > "$1/sources.list"
+    cd "$1" && "${apt[@]}" update && "${apt[@]}" "${@:3}"
+)

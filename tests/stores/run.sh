@@ -106,19 +106,9 @@ if [ "${1-}" = overlaps ]; then
 fi
 cached_tomcat 9
 
-# Downloads the packages that match a pattern, and checks them. Arguments: a directory, the file of
-# checksums, and the pattern.
-download_debs() {
-    local name
-    grep -E "$3" "$2" | cut -c67- | while read -r name; do
-        curl -sSf --create-dirs -o "$1/$name" "http://deb.debian.org/debian/pool/main/$name"
-    done
-    grep -E "$3" "$2" | (cd "$1" && sha256sum --quiet -c)
-}
-
 # The parts of Rails 7.2 that a controller needs, unpacked.
 install_rails() {
-    download_debs "$1" "$2" 'ruby-(actionpack|actionview|activesupport)_'
+    debian_apt "$1" trixie download ruby-{actionpack,actionview,activesupport}
     find "$1" -name '*.deb' -exec dpkg --extract {} "$1" ';'
 }
 
@@ -131,13 +121,13 @@ install_oauth2_proxy() {
 
 # The variants of a short run need none of these.
 if [ -z "${QUICK-}" ] || [[ $* == *--variant* ]]; then
-    "$root/tests/run" --install curl go=golang-go
+    "$root/tests/run" --install curl debian-archive-keyring go=golang-go
     install_php_applications
     cached_legacy_tomcat
     cached_spring
     cached_python_and_node
     cached "$installed/embedded" install_embedded "$root"/tests/tomcat/{pom.xml,src/main/java/*/*/*.java}
-    cached "$installed/rails" install_rails "$apps/debian.sha256"
+    cached "$installed/rails" install_rails "$here/run.sh"
     cached "$installed/go" install_go "$apps"/go/{go.*,*/*.go}
     cached "$installed/oauth2-proxy" install_oauth2_proxy "$here/run.sh"
 fi
@@ -149,14 +139,17 @@ install_debian() {
         --include=puma,ruby-dalli,ruby-connection-pool,ruby-rack-session,ruby-railties "$(basename "$1")" "$1"
     # Add newer libraries from later releases.
     local packages="$1/var/cache/newer"
-    download_debs "$packages" "$2" .
+    debian_apt "$packages" "sid experimental" download --target-release experimental \
+        php-symfony-http-foundation
+    debian_apt "$packages" sid download \
+        ruby-{actionpack,actionview,activesupport,railties,rack,rack-session,dalli}
     dpkg --root="$1" --auto-deconfigure -i -R "$packages" > /dev/null
 }
 
 if [ "${1-}" = --debian ]; then
     [ $# -ge 2 ] || { echo "run.sh: --debian needs a suite, such as trixie" >&2; exit 2; }
-    "$root/tests/run" --install bubblewrap mmdebstrap
-    cached "$installed/$2" install_debian "$apps/debian.sha256" "$here/run.sh"
+    "$root/tests/run" --install bubblewrap debian-archive-keyring mmdebstrap
+    cached "$installed/$2" install_debian "$here/run.sh"
     set -- --root "$installed/$2" "${@:3}"
 fi
 

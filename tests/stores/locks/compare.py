@@ -22,7 +22,7 @@ def programs(installed: pathlib.Path) -> Iterator[tuple[str, list[str | pathlib.
         yield packages.name, ["env", f"PYTHONPATH={packages}", sys.executable, HERE / program]
     for module in sorted((installed / "redsync").iterdir()):
         yield f"redsync {module.name}", [module / "locks"]
-    yield "Laravel 13", ["php", HERE / "laravel.php", installed / "laravel"]
+    yield "Laravel of Debian sid", ["php", HERE / "laravel.php", installed / "laravel"]
 
 
 def run(argv: list[str | pathlib.Path], port: int) -> tuple[bool, list[str]]:

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Lock libraries and django-ratelimit, old and new, get the same results from an agent as from Redis.
-# Installs the libraries, pinned, into target/locks, where they stay.
+# Installs the libraries into target/locks, where they stay.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
@@ -30,11 +30,9 @@ install_redsync() {
 }
 
 install_laravel() {
-    local pool=http://deb.debian.org/debian/pool/main/p/php-laravel-framework
-    local sum=d0618a9c4cb550e44b85cae699d071639d3d70cd5a4e27e28c194df552a70eea
-    curl -sSf -o "$1/cache.deb" "$pool/php-illuminate-cache_13.31.0+dfsg-2_all.deb"
-    sha256sum --quiet -c <<< "$sum  $1/cache.deb"
-    dpkg --extract "$1/cache.deb" "$1"
+    "$root/tests/run" --install debian-archive-keyring
+    debian_apt "$1" sid download php-illuminate-cache
+    dpkg --extract "$1"/*.deb "$1"
 }
 
 cached "$installed/python" install_sets "$here/python.txt"
