@@ -83,7 +83,7 @@ def flushed_restore(shop: Shop) -> None:
     process.child.send_signal(signal.SIGSTOP)
     talk(shop.nodes.client_ports[1], "flush_all")
     said = end(process, signal.SIGCONT)
-    shop.expect("restore notices a flush", said, "restored items are missing.*exit 1$")
+    shop.expect("restore notices a flush", said, "restored items are missing.*exit 0$")
     talk(shop.port, "flush_all")
 
 

@@ -93,10 +93,10 @@ pub(crate) fn run(options: &RestoreOptions) -> anyhow::Result<u8> {
     }
     // Evictions take samples too, and the report has named them.
     if tally.evicted == 0 {
-        let losses = samples.losses(&mut server).context("cannot check the restored items")?;
-        if !losses.is_empty() {
-            print_line(format_args!("{}", losses.join("\n")));
-            return Ok(1);
+        // Users may have deleted all samples, so their loss does not decide the exit status.
+        let unchecked = |error| vec![format!("cannot check the restored items: {error:#}")];
+        for loss in samples.losses(&mut server).unwrap_or_else(unchecked) {
+            print_error(format_args!("warning: {loss}"));
         }
     }
     if let Some(status) = signal_status() {

@@ -23,7 +23,7 @@ impl Samples {
         }
     }
 
-    /// A line of the report for each database that has lost its samples.
+    /// A warning for each database that has lost its samples.
     pub(super) fn losses(self, server: &mut Server) -> anyhow::Result<Vec<String>> {
         let mut losses = Vec::new();
         for (database, samples) in self.0 {
