@@ -81,6 +81,7 @@
           <configLocation>checkstyle.xml</configLocation>
           <includeResources>false</includeResources>
           <sourceDirectories>
+            <directory>../../benches/applications</directory>
             <directory>src</directory>
             <directory>../../tests/tomcat/manager</directory>
           </sourceDirectories>

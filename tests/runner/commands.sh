@@ -198,7 +198,5 @@ check_version() {
 }
 
 bench() {
-    install_valkey && build_dist &&
-        "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached" \
-            --valkey "$target/valkey/bin/valkey-server"
+    build_dist && "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached"
 }
