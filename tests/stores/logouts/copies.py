@@ -1,6 +1,8 @@
 """`import`, `restore`, `backup` and `delete` end with the truth about their target."""
 
+import os
 import signal
+from unittest import mock
 
 import cluster
 from shop import Shop, address, run, store, talk, wait
@@ -18,6 +20,9 @@ def forgotten_target(shop: Shop) -> None:
     for words in (["import", "--from", address(OLD)], ["restore", file], ["delete", "--prefix=x"]):
         shop.expect(f"{words[0]} refuses it by default", run(*words), "no raftcached.*exit 1")
         shop.expect("but not by name", run(*words, "--to", address(OLD)), "exit 0")
+    with mock.patch.dict(os.environ, RAFTCACHED_ADMIN=shop.admin):
+        said = run("import", "--from", address(shop.port))
+    shop.expect("import refuses to copy a cluster onto itself", said, "source itself.*exit 1")
 
 
 def follow(shop: Shop, name: str, hangup: str = "default") -> cluster.Process:

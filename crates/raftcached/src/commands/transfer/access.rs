@@ -91,6 +91,10 @@ impl Source {
 }
 
 impl Target {
+    pub(super) fn is_named(&self) -> bool {
+        self.to.is_some() || self.admin.is_some()
+    }
+
     pub(super) fn access(&self) -> Access {
         let Self { to: address, to_password: password, to_ca: ca, admin } = self.clone();
         Access { option: "--to", address, password, ca, admin }

@@ -58,6 +58,12 @@ impl<'a> Import<'a> {
         let (mut reader, subscription) = connect(&access, options)?;
         let mut cluster = Cluster::open(options.target.access())?;
         let stats = reader.introduce()?;
+        let cluster_at_start = cluster.server.stats()?;
+        ensure!(
+            options.target.is_named() || stats.instance != cluster_at_start.instance,
+            "the default target, {}, is the source itself: name the new cluster with --to or --admin",
+            cluster.server.name
+        );
         print_error(format_args!("writing to {}", cluster.server.name));
         if !options.check {
             cluster.server.announce("import")?;
@@ -73,7 +79,7 @@ impl<'a> Import<'a> {
             subscription,
             events: Events::default(),
             baseline: None,
-            cluster_at_start: cluster.server.stats()?,
+            cluster_at_start,
             source_at_start: stats,
             was_emptied: false,
             maybe_older: 0,
