@@ -1,5 +1,6 @@
 //! The requests of one client and their pending replies, without the socket.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::task::Context;
 use std::time::Instant;
@@ -68,6 +69,9 @@ pub(crate) struct Session<B: Backend> {
     passed: Option<WaitResult>,
     /// Bytes of the input to which the result in `passed` applies.
     covers: usize,
+    /// The keys that the last barrier was to fetch, and the lookups since then.
+    wanted_count: usize,
+    lookup_count: Cell<usize>,
     /// The progress of the request at the front of the input, if it is half done.
     partial: PartialRequest,
     /// The progress of the Redis command at the front of the input, if it takes several steps.
@@ -223,6 +227,8 @@ impl<B: Backend> Session<B> {
             logging: logged::Logging::default(),
             passed: None,
             covers: 0,
+            wanted_count: 0,
+            lookup_count: Cell::new(0),
             partial: PartialRequest::None,
             progress: resp::Progress::default(),
             dump: None,
@@ -679,6 +685,7 @@ impl<B: Backend> Session<B> {
 
     #[inline]
     fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup> {
+        self.lookup_count.set(self.lookup_count.get().wrapping_add(1));
         if self.database == Database::FIRST {
             return self.backend.look(key, at, is_use);
         }

@@ -125,25 +125,29 @@ impl<B: Backend> Session<B> {
 
     /// The keys of the reads at the front of `input`, up to the first request that is no read.
     /// Empty for a backend that has a copy of the items.
-    pub(crate) fn wanted_next(&self, input: &[u8]) -> Vec<Wanted> {
+    pub(crate) fn wanted_next(&mut self, input: &[u8]) -> Vec<Wanted> {
         let (mut wanted, mut rest) = (Vec::new(), input);
         if !self.backend.fetches() {
             return wanted;
         }
+        // After a reply that had room for only some keys, most would be sent in vain again.
+        let taken = self.lookup_count.take();
+        let is_cut = taken < self.wanted_count;
+        let count_max = if is_cut { (4 * taken).clamp(WANTED_MIN, WANTED_MAX) } else { WANTED_MAX };
         if let PartialRequest::Get { rest_len, line_len, .. } = self.partial {
             let (line, behind) = input.split_at_checked(line_len).unwrap_or_default();
-            wanted.extend(Keys::resume(line, rest_len).take(WANTED_MAX).map(used));
+            wanted.extend(Keys::resume(line, rest_len).take(count_max).map(used));
             rest = behind;
         }
         if let resp::Progress::Keys(command) = &self.progress {
-            rest = command.add_wanted(input, WANTED_MAX, &mut wanted);
+            rest = command.add_wanted(input, count_max, &mut wanted);
         }
         if let resp::Progress::Measuring(key) = &self.progress {
             wanted.push(Wanted::item(key, false));
             rest = &[];
         }
         let mut parser = self.parser.clone();
-        while wanted.len() < WANTED_MAX
+        while wanted.len() < count_max
             && let Ok(Some(parsed)) = parser.parse(rest, &self.limits)
         {
             let mut buffer = [0; KEY_LEN_MAX];
@@ -153,11 +157,11 @@ impl<B: Backend> Session<B> {
             };
             lower::replace_dates(&mut request, wall_clock);
             if let Request::Get { keys } = request {
-                wanted.extend(keys.take(WANTED_MAX).map(used));
+                wanted.extend(keys.take(count_max).map(used));
             } else if let Request::Resp(request) = request {
                 // A rename reads its keys in an order that no earlier fetch may disturb.
                 let is_late = matches!(request, RespRequest::Rename { .. }) && !wanted.is_empty();
-                if is_late || !self.add_wanted(request, WANTED_MAX, &mut wanted) {
+                if is_late || !self.add_wanted(request, count_max, &mut wanted) {
                     break;
                 }
             } else if let Some(one) = wanted_by(&request) {
@@ -170,6 +174,7 @@ impl<B: Backend> Session<B> {
         if self.database != Database::FIRST {
             wanted.iter_mut().for_each(|it| it.key = self.database.join(&it.key).into());
         }
+        self.wanted_count = wanted.len();
         wanted
     }
 
@@ -233,5 +238,6 @@ fn wanted_by(request: &Request<'_>) -> Option<Wanted> {
 
 /// Keys that are fetched at a time for one connection.
 const WANTED_MAX: usize = 1024;
+const WANTED_MIN: usize = 64;
 /// A longer get lets the other connections of its thread run in between.
 pub(super) const KEYS_PER_TURN: u64 = 8192;
