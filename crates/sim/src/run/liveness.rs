@@ -13,8 +13,11 @@
 //!
 //! Source: the liveness mode of TigerBeetle's simulator.
 
-use super::service::{allow, names};
+use std::time::Duration;
+
+use super::service::{allow_for, names};
 use super::{Run, text};
+use crate::client::IMPORTED_LEN;
 use crate::cluster::{Cluster, TICK_US};
 use crate::network::HostId;
 use crate::plan::{Fault, Name};
@@ -48,7 +51,14 @@ impl Run {
         faults.heal_among(cluster, &endpoints).map_err(text)?;
         let starts = |it: &Cluster| quorum.iter().map(|host| it.starts(*host)).collect::<Vec<_>>();
         let recovery = setup.timing().budget.max(setup.timing().heartbeat * START_HEARTBEATS);
-        let (before, within_us) = (starts(cluster), allow(cluster, recovery));
+        // An import that still waits for the quorum is among the entries that a follower will miss.
+        let is_recent = |ms| Duration::from_millis(cluster.now_ms() - ms) < setup.timing().budget;
+        let imports = faults
+            .done
+            .iter()
+            .any(|it| matches!(it.fault, Fault::Import { .. }) && is_recent(it.ms));
+        let within_us = allow_for(cluster, recovery, if imports { IMPORTED_LEN } else { 0 });
+        let before = starts(cluster);
         let outage = self.await_service(&endpoints, within_us, HOLD_US)?;
         let cluster = &self.site().cluster;
         let is_up = |host: &HostId| cluster.hosts.get(*host).is_some_and(|host| host.is_up());

@@ -124,11 +124,16 @@ fn cannot_keep_up(cluster: &Cluster, host: HostId) -> bool {
 /// the wire time of the items or the log for each follower, and what this cluster's disks, CPUs,
 /// round trips and election timeouts need.
 pub(super) fn allow(cluster: &Cluster, time: Duration) -> u64 {
+    allow_for(cluster, time, 0)
+}
+
+/// As [`allow`], if the cluster is about to hold at least `least_len` bytes.
+pub(super) fn allow_for(cluster: &Cluster, time: Duration, least_len: u64) -> u64 {
     let (setup, micros) = (&cluster.setup, |it: Duration| u64::try_from(it.as_micros()));
     let nodes = cluster.hosts.iter().filter_map(|host| host.node());
     let items = nodes.map(|node| node.client().engine_stats().bytes);
     let files = cluster.hosts.iter().map(|host| host.files.largest_dir_len());
-    let bytes = items.chain(files).max().unwrap_or(0);
+    let bytes = items.chain(files).fold(least_len, u64::max);
     let round_trip_us = 2 * cluster.network.link_quality().latency_us.1;
     let by_link_us = (bytes * 8).checked_div(setup.mbit as u64).unwrap_or(0);
     let by_window_us = bytes * round_trip_us / WINDOW_LEN as u64;
