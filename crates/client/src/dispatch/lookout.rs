@@ -325,6 +325,7 @@ impl Lookout {
         // A follower's counters may be older than those that the leader has reported.
         let leads = leader == reply.id || self.relay.is_some();
         let is_first = is_other || known.counted_at.is_none();
+        let in_use = u8::try_from(reply.state_in_use).unwrap_or(u8::MAX);
         let limits = reply.started_with.unwrap_or_default();
         self.view.send_replace(ClusterView {
             cluster,
@@ -342,11 +343,7 @@ impl Lookout {
             share,
             share_at,
             // A node that is catching up reports a lower one.
-            state_version: u8::try_from(reply.state_in_use).unwrap_or(u8::MAX).max(if is_other {
-                0
-            } else {
-                known.state_version
-            }),
+            state_version: if is_other { in_use } else { in_use.max(known.state_version) },
             has_old_agents: !reply.old_agents.is_empty(),
             has_moving_agent: reply.has_moving_agent,
             heard_at: Some(self.heard_at),

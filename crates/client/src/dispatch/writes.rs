@@ -28,7 +28,7 @@ use super::outside::Outside;
 use super::{Action, StreamEvent};
 use crate::write::batcher::{Batcher, Flight};
 use crate::write::proposal::{Answer, BatchCell, Returned};
-use crate::write::queue::OpenBatch;
+use crate::write::queue::{BATCH_COST_MAX, OpenBatch};
 
 mod clock;
 mod refusals;
@@ -249,8 +249,11 @@ impl Batches {
             let received = result.as_deref().ok().filter(|_| self.copy.is_none());
             self.batcher.answered(batch.flight, received, outside.now);
             let item_bytes = (!item_bytes.is_empty()).then(|| Arc::new(item_bytes));
-            if item_bytes.is_some() && result.is_ok() {
-                // Large items were rewritten, which explains the wait of later batches.
+            if result
+                .as_ref()
+                .is_ok_and(|it| item_bytes.is_some() || BATCH_COST_MAX / 2 <= it.item_bytes())
+            {
+                // Large items were rewritten or returned, which explains the wait of later batches.
                 self.batcher.progress.note(outside.now);
             }
             let is_emptied = result.as_ref().is_ok_and(|it| it.as_slice().is_empty())
