@@ -57,10 +57,10 @@ fn is_tomcat_id(key: &[u8]) -> bool {
     let Some((id, suffix @ ([] | [b'-' | b'.', _, ..]))) = key.split_first_chunk::<32>() else {
         return false;
     };
-    // Without an early exit, the compiler checks all digits at once.
+    // Without an early exit, the compiler checks all digits at once. Most keys fail on the first.
     let all = |is: fn(&u8) -> bool| id.iter().fold(true, |all, digit| all & is(digit));
-    !(suffix.is_empty() && all(u8::is_ascii_digit))
-        && all(|digit| digit.is_ascii_digit() | (b'A'..=b'F').contains(digit))
+    let is_hex = |digit: &u8| digit.is_ascii_digit() | (b'A'..=b'F').contains(digit);
+    is_hex(&id[0]) && all(is_hex) && !(suffix.is_empty() && all(u8::is_ascii_digit))
 }
 
 /// For each byte, whether a prefix or a companion begins with it.
