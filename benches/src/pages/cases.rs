@@ -79,7 +79,7 @@ impl Load {
         let needs_text = self.program.is_some() && !page.needs_redis;
         let is_shared = shared.is_some() || self.neighbours.is_some();
         way.ports_for(page).any(|port| {
-            // `WAIT` blocks its connection, so nobody would share that connection.
+            // Applications do not share a connection that `WAIT` blocks.
             let blocks = is_shared && matches!(port.protocol, Protocol::Wait(_));
             !blocks && (!needs_text || port.protocol == Protocol::Text)
         })

@@ -84,7 +84,7 @@ pub enum Outcome {
         /// The length of the item's whole value after the command, in bytes.
         value_len: u32,
     },
-    /// Nothing was done: see [`Command::Read`](crate::Command::Read).
+    /// The command was not executed: see [`Command::Read`](crate::Command::Read).
     Skipped {
         /// The bytes of the item's key and value if the item is the cause, or else 0.
         item_len: u32,

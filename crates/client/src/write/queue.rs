@@ -130,7 +130,7 @@ pub(crate) struct OpenBatch {
     pub(crate) cost: u64,
     /// The commands that add to `cost`.
     pub(crate) estimate_count: usize,
-    /// The commands that somebody waits for, unlike those that name a chain.
+    /// The number of commands, without the [`Command::Chain`] markers.
     pub(crate) request_count: usize,
     pub(crate) reads: Reads,
     /// When the batch's first command arrived.

@@ -29,7 +29,7 @@ pub(super) struct Logging {
     pub(super) alone_since: Option<Instant>,
 }
 
-/// What a request can be in a chain: each of these is one command.
+/// The role of a request in a chain. Such a request becomes exactly one command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Read,
