@@ -5,6 +5,7 @@ mod bounds;
 mod budget;
 mod dates;
 mod deadline;
+mod handover;
 mod idle;
 mod logged;
 mod meta;

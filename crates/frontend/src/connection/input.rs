@@ -62,13 +62,14 @@ impl<B: Backend> Connection<'_, '_, B> {
         Poll::Ready(Ok(len))
     }
 
-    /// The bytes that can be read without passing the end of the request that has begun, so that
-    /// even a client that never pauses can be handed over. Long lines are read as usual.
+    /// The bytes that can be read without passing the end of the request or transaction that has
+    /// begun, so that even a client that never pauses can be handed over. Long lines are read as
+    /// usual.
     fn rest_of_request(&self) -> usize {
         let (len, needed) = (self.input.len(), self.session.input_len_needed());
         match (len, self.session.skip) {
-            (0, 0) => usize::MAX,
-            (0, skip) => skip,
+            (0, _) if self.session.is_between_requests() => usize::MAX,
+            (0, skip) => skip.max(1),
             _ if LINE_LEN_MAX < len
                 && needed == len + 1
                 && self.input.filled().starts_with(b"g") =>
