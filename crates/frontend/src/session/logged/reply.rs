@@ -9,7 +9,7 @@ use protocol::{MetaStatus, RespError};
 use crate::buffer::InputBuffer;
 use crate::pending::chain::{Chain, LinkReply, LoggedRead, ReadForm};
 use crate::pending::meta::{ReplyExtras, hit};
-use crate::pending::{WRONG_TYPE, is_wrong_type, unavailable};
+use crate::pending::{WRONG_TYPE, cause_of, is_wrong_type, unavailable};
 use crate::session::Session;
 
 impl<B: Backend> Session<B> {
@@ -77,7 +77,7 @@ impl<B: Backend> Session<B> {
             Ok(Outcome::NotFound) => (None, UnixMillis::default()),
             // A read changes nothing, so its outcome is never unknown.
             Ok(_) | Err(Unavailable::OutcomeUnknown) => {
-                return self.fail_read(read, self.backend.outage().unwrap_or(Unavailable::Timeout));
+                return self.fail_read(read, cause_of(Unavailable::Timeout, &*self.backend));
             }
             Err(error) => return self.fail_read(read, error),
         };
