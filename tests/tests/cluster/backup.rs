@@ -136,6 +136,8 @@ fn backups_of_an_empty_cluster_leave_the_good_one() -> Result<()> {
     let files = fs::read_dir(node.dir().join("daily"))?.map(|entry| Ok(entry?.path()));
     let files = files.collect::<Result<Vec<_>>>()?;
     ensure!(files.len() == 3, "{files:?}");
+    let newest = files.iter().max().context("no file")?.display();
+    node.run(&format!("restore {newest} --to {from}"))?.check(0, "is empty: choose a backup")?;
     let oldest = files.iter().min().context("no file")?.display();
     run(&node, &format!("restore {oldest} --to {from}"))?;
     node.expect(&[0], b"cart=1")?;

@@ -225,7 +225,9 @@ fn other_users_of_the_machine_are_strangers() -> Result<()> {
     fleet.wait_log(0, "another user of this machine")?;
     fleet.wait_members(&[0], SOON)?;
     let drain = format!("drain --admin 127.0.0.1:{}", fleet.admin_port(0));
-    fleet.run_as(stranger, &drain)?.check(1, "only root and the user that runs this node")?;
+    let refused = fleet.run_as(stranger, &drain)?;
+    refused.check(1, "only root and the user that runs this node")?;
+    refused.check(1, "use sudo")?;
     fleet.expect(&[0], b"alice")?;
     fleet.finish()
 }

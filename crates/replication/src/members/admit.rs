@@ -71,7 +71,8 @@ impl Members {
         for (old, other) in &earlier {
             if other.peer != member.peer && self.finds(*old, other).await {
                 return Err(NotAdmitted::Never(format!(
-                    "the name `{}` is in use by a live node at {}: give this node another name",
+                    "the name `{}` is in use by a live node at {}: give this node another name, \
+                     and an empty data directory if it has one",
                     other.name, other.peer
                 )));
             }

@@ -321,7 +321,8 @@ impl Root {
             Some(found) if found.name != name => {
                 let why = format!(
                     "this is the data directory of node `{}`, not of `{name}`: give this node a \
-                     directory of its own",
+                     directory of its own, or empty this one if the old name was a mistake and \
+                     the cluster has refused it",
                     found.name
                 );
                 Err(DataDirError::Unusable { path: self.path.clone(), why })

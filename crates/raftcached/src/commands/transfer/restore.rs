@@ -91,6 +91,9 @@ pub(crate) fn run(options: &RestoreOptions) -> anyhow::Result<u8> {
             tally.sessions
         ));
     }
+    if contents.count == 0 {
+        print_error(format_args!("warning: {name} is empty: choose a backup from before the loss"));
+    }
     // Evictions take samples too, and the report has named them.
     if tally.evicted == 0 {
         // Users may have deleted all samples, so their loss does not decide the exit status.

@@ -47,9 +47,8 @@ pub(super) async fn check(
             return next.run(request).await;
         }
         LocalUser::OtherContainer => "in the node's own container (PID namespace)",
-        LocalUser::OtherUser | LocalUser::Gone | LocalUser::Elsewhere => {
-            "on the node's own machine"
-        }
+        LocalUser::OtherUser => "on the node's own machine: use sudo",
+        LocalUser::Gone | LocalUser::Elsewhere => "on the node's own machine",
     };
     let why = format!("only root and the user that runs this node may do this, and only {place}");
     failed(StatusCode::FORBIDDEN, &why)
