@@ -54,7 +54,8 @@ is_go_formatted() {
     return 1
 }
 
-mapfile -t scripts < <(tracked '*.sh' tests/run tests/quick .ci/run dist/build dist/image integrations/php/build)
+mapfile -t scripts < <(tracked '*.sh' tests/run tests/quick .ci/run dist/{build,check-tag,image,notices,units} \
+    integrations/php/build)
 # SC2016 is off, because many scripts pass code to another shell in single quotes.
 check shellcheck --external-sources --exclude=SC2016 "${scripts[@]}"
 

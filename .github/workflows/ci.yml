@@ -23,6 +23,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with: { fetch-depth: 0, persist-credentials: false }
+      - if: github.ref_type == 'tag'
+        run: dist/check-tag "$GITHUB_REF_NAME"
       - uses: ./.github/run
         with: { command: .ci/run }
 
