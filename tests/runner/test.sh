@@ -82,6 +82,14 @@ selected() {
     BODY='[[ $* == *good ]]' tests/run cluster:two
 }
 
+# Runs a stage that passes if tests/run refuses a table with two rows of one name.
+named_twice() {
+    printf 'one | ci | alone | %s | | test\n' false true > tests/stages.txt
+    tests/run one > refusal 2>&1
+    stage 'grep "has two rows" refusal'
+}
+
+expect "a second row cannot replace a stage" "1 0 0" named_twice
 expect "a stage without a summary is one check" "1 0 0" stage true
 expect "a failure is not retried" "0 1 0" stage '! mkdir once'
 expect "summaries add up" "5 1 0" stage 'echo 2 passed, 1 failed; echo 3 passed, 0 failed'
