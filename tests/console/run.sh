@@ -2,7 +2,7 @@
 # Looks at the console in a headless Chromium, while clients are busy and nodes are killed.
 #
 # usage: tests/console/run.sh          ends with "N passed, N failed"
-#        tests/console/run.sh DIR      also saves the pictures of the README in DIR
+#        tests/console/run.sh DIR      also saves the pictures of the manual in DIR
 #
 # shards.py looks at two shards, of which one dies.
 # CONSOLE_PAGE=crates/raftcached/src/run/admin/console.html tries out a change without a build.
