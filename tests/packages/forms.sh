@@ -10,6 +10,7 @@ set -uo pipefail
 . ./cases.sh
 
 form=$1
+manual=share/doc/raftcached/docs
 own=/etc/raftcached/backup
 services=(raftcached{,-agent}{,@backup})
 
@@ -29,7 +30,13 @@ upgrade_rpm() {
     rpm --verify --nodeps --noconfig raftcached
 }
 upgrade_deb() { dpkg --install newer/*.deb; }
-upgrade_archive() { install bin/raftcached /usr/local/bin; }
+upgrade_archive() {
+    local steps alerts=share/raftcached/monitoring/alerts.yml
+    echo '# newer' >> "$alerts"
+    steps=$(sed -n 's/^[1-3]\. [^`]*`\(sudo [^`]*\)`.*/\1/p' "$manual/operating/upgrade.md")
+    as_user "set -e; $steps"
+    cmp "$alerts" "/usr/local/$alerts"
+}
 
 remove_rpm() { rpm --erase raftcached; }
 remove_deb() { dpkg --remove raftcached; }
@@ -60,6 +67,13 @@ generated() {
     raftcached gen systemd-agent-retry | diff - "$folder/raftcached-agent-retry.service"
     raftcached gen systemd-wanted | diff - "$folder/raftcached-wanted@.target"
     raftcached gen systemd | diff -I ^Environment - "$folder/raftcached-agent.service"
+}
+
+rescheduled() {
+    sed -n '/^\[Timer]$/,/^```$/{/`/!p}' "$manual/backups.md" |
+        install -D -m 644 /dev/stdin /etc/systemd/system/raftcached-backup.timer.d/override.conf
+    systemctl daemon-reload
+    [ "$(property TimersCalendar raftcached-backup.timer | cut -d ' ' -f 3)" = '*:00/5:00' ]
 }
 
 both_serve() {
@@ -175,6 +189,7 @@ play "$form: an instance keeps connections, and retries failed starts" instance_
 play "$form: neither an upgrade nor needrestart restarts a service" upgraded
 if [ "$form" = archive ]; then
     play "$form: gen prints the same units" generated
+    play "$form: the manual's schedule replaces the daily backup" rescheduled
 else
     play "$form: the removal stops all instances" removed
 fi
