@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
 use canary::Canary;
@@ -63,6 +64,8 @@ pub(super) struct Batches {
     expiry_logged_at: Option<Instant>,
     /// The epoch and the number of the newest batch.
     last_numbered: (u64, u64),
+    /// The limit that the newest reply has named: see [`Answer::write_rate`].
+    write_rate: Arc<AtomicU32>,
 }
 
 struct InFlight {
@@ -107,6 +110,7 @@ impl Batches {
             numbered_for: 0,
             blocked_since: None,
             expiry_logged_at: None,
+            write_rate: Arc::default(),
             last_numbered: (0, 0),
         }
     }
@@ -259,6 +263,8 @@ impl Batches {
             let is_emptied = result.as_ref().is_ok_and(|it| it.as_slice().is_empty())
                 && batch.flight.command_count != 0;
             let result = if is_emptied { Err(Unavailable::NoSpace) } else { result };
+            self.write_rate.store(write_rate, Ordering::Relaxed);
+            let write_rate = (write_rate != 0).then(|| Arc::clone(&self.write_rate));
             batch.cell.complete(result.map(|outcomes| {
                 let is_returned =
                     outcomes.as_slice().iter().any(|it| matches!(it, Outcome::Elsewhere));

@@ -50,7 +50,7 @@ impl Target for Scripted {
         let returned = Some(Box::new(Returned { body, born: batch.born }));
         let item_bytes = (command.key() == b"large").then(|| Arc::new(vec![800_000]));
         batch.cell.complete(Ok(Answer {
-            write_rate: 0,
+            write_rate: None,
             outcomes: Arc::new(outcomes),
             returned,
             item_bytes,

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -23,8 +24,9 @@ pub struct Answer {
     pub(crate) returned: Option<Box<Returned>>,
     /// The sizes of the large items that the commands have rewritten, by position.
     pub(crate) item_bytes: Option<Arc<Vec<u64>>>,
-    /// The bytes per second that each connection may write; 0: any.
-    pub(crate) write_rate: u32,
+    /// If the reply named a limit: the bytes per second that each connection may write according to
+    /// the newest reply, or 0 for any. A slowed pipeline gets to this answer seconds later.
+    pub(crate) write_rate: Option<Arc<AtomicU32>>,
 }
 
 /// A batch with commands that are to be sent to another cluster.
@@ -94,7 +96,7 @@ impl Proposal {
     /// The outcome; with the batch and the command's position in it, if the batch was returned.
     pub(crate) fn poll_outcome(&mut self, cx: &Context<'_>) -> Poll<Result<Polled, Unavailable>> {
         let answer = ready!(self.cell.poll(cx, &mut self.place))?;
-        self.write_rate = answer.write_rate;
+        self.write_rate = answer.write_rate.as_ref().map_or(0, |rate| rate.load(Ordering::Relaxed));
         Poll::Ready(self.pick(answer))
     }
 

@@ -95,7 +95,7 @@ impl Batches {
                 outcomes: Arc::new(outcomes),
                 returned: None,
                 item_bytes: None,
-                write_rate: 0,
+                write_rate: None,
             };
             batch.cell.complete(Ok(answer));
         }
