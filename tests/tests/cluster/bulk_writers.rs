@@ -33,6 +33,30 @@ fn a_copy_completes_while_a_writer_fills_the_link_of_the_leader() -> Result<()> 
     bed.finish()
 }
 
+/// Method: as above, but the follower's own link is the limit until the leader has noticed that.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_copy_completes_after_the_link_of_the_follower_has_recovered() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = start_filled()? else { return Ok(()) };
+    bed.nodes.kill(FOLLOWER)?;
+    bed.hosts.set_link(LEADER, Link::with_mbit(100))?;
+    bed.hosts.set_link(FOLLOWER, Link::with_mbit(20))?;
+    while_flooding(&bed, 4, || {
+        bed.start_node(FOLLOWER)?;
+        wait_every(LOOK_EVERY, "the writers to be released", SOON, || {
+            let log = bed.nodes.log(LEADER);
+            ensure!(log.contains("is too slow"), "{log}");
+            Ok(())
+        })?;
+        bed.hosts.set_link(FOLLOWER, Link::LAN)?;
+        // The leader's verdict holds for a minute.
+        let is_ready = || bed.nodes.check_ready(FOLLOWER);
+        wait_every(LOOK_EVERY, "the follower to be ready", 2 * SOON, is_ready)
+    })?;
+    bed.finish()
+}
+
 /// Method: 4 Mbit/s of sessions share one connection. The follower's link has 3 Mbit/s, and breaks
 /// for 6 s.
 #[test]

@@ -290,10 +290,7 @@ impl CatchUps {
         let sharers = self.under_way.fetch_add(1, Ordering::Relaxed) as u64 + 1;
         self.peers.edit(target, |Record { catch_up: pace, .. }| {
             let kept = pace.rate.take().filter(|_| pace.is_behind());
-            let mut rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
-            if !pace.awaits_log {
-                rate.arrears.start_over();
-            }
+            let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
             pace.rate.insert(rate).share_among(sharers);
             pace.under_way += 1;
             pace.awaits_log = false;

@@ -47,6 +47,11 @@ impl Arrears {
         let percent = if self.has_limited { PERCENT_MAX } else { floor.percent_of_writes };
         let owed = if has_stalled { 0 } else { owed.saturating_sub(copied * 100 / percent) };
         if ADVANCE_LEN_MIN <= copied {
+            if self.trial.has_expired(now) {
+                // Old arrears would give every writer the lowest limit at once.
+                *self = Self::default();
+                return self.note(totals, floor, is_awaited, now);
+            }
             self.bytes = owed.min(3 * floor.grace_len);
             self.advanced = Some((now, totals));
         }
@@ -57,14 +62,6 @@ impl Arrears {
         self.has_limited = true;
         let limit = WRITE_RATE_MIN << HALVINGS.saturating_sub(halvings);
         (is_awaited || self.trial.allows(limit, (now, totals))).then_some(limit)
-    }
-
-    /// Forgets the arrears and a failed trial, because the copy starts over. That verdict may have
-    /// been wrong, and the cause.
-    pub(super) fn start_over(&mut self) {
-        if matches!(self.trial, Trial::Failed) {
-            *self = Self::default();
-        }
     }
 
     /// When the copy began, or last advanced.
@@ -133,27 +130,44 @@ mod tests {
         assert!(MB / 2 < copy(64 * MB, 12 * MB, &[MB / 2, MB / 2, 1000 * MB]).1);
     }
 
-    /// Copies for a minute to a follower whose own link has `link` bytes per second. Returns for how
+    /// Copies for five minutes to a follower whose own link has `link` bytes per second. Returns for how
     /// many milliseconds a writer with `demand` falls behind.
     fn copy_to_slow_follower(link: u64, demand: u64, is_awaited: bool) -> u64 {
         let (mut arrears, mut totals, start) =
             (Arrears::default(), Totals::default(), Instant::now());
-        for step in 0..6000 {
+        for step in 0..30_000 {
             let now = start + Duration::from_millis(10 * step);
             let limit = arrears.note(totals, Floor::of_snapshot(64 * MB, 64 * MB), is_awaited, now);
             totals.written += limit.map_or(demand, |it| demand.min(it.into())) / 100;
             totals.copied += link / 100;
         }
-        60_000 - totals.written * 1000 / demand
+        300_000 - totals.written * 1000 / demand
     }
 
     #[test]
-    fn a_follower_with_a_slow_link_costs_writers_half_a_second() {
+    fn a_follower_with_a_slow_link_costs_writers_half_a_second_a_minute() {
         for (link, demand) in [(3 * MB / 8, MB / 2), (MB, MB / 2), (6 * MB, 100 * MB)] {
             let lost_ms = copy_to_slow_follower(link, demand, false);
-            assert!((500..550).contains(&lost_ms), "{lost_ms} ms of {demand} beside {link}");
+            assert!((2000..2750).contains(&lost_ms), "{lost_ms} ms of {demand} beside {link}");
             assert!(10_000 < copy_to_slow_follower(link, demand, true), "a voter waits for it");
         }
+    }
+
+    /// Method: a narrow link has just been mended, and carries a third until the trial begins.
+    #[test]
+    fn a_slow_link_that_recovers_is_no_gain() {
+        let (mut arrears, mut totals, start) =
+            (Arrears::default(), Totals::default(), Instant::now());
+        let (demand, mut lost) = (MB / 2, 0);
+        for step in 0..6000 {
+            let now = start + Duration::from_millis(10 * step);
+            let limit = arrears.note(totals, Floor::OF_LOG, false, now);
+            let written = limit.map_or(demand, |it| demand.min(it.into()));
+            lost += (demand - written) / 100;
+            totals.written += written / 100;
+            totals.copied += if lost == 0 { MB / 8 } else { 3 * MB / 8 } / 100;
+        }
+        assert!(lost < demand, "writers have lost {} ms", lost * 1000 / demand);
     }
 
     #[test]

@@ -18,8 +18,8 @@ pub(super) enum Trial {
     Watching(Mark),
     /// Writers have been slowed since `since`. `before` are the bytes per second without a limit.
     Running { since: Mark, before: Totals },
-    /// Writers are no longer slowed for this copy.
-    Failed,
+    /// Writers have been released since then.
+    Failed(Instant),
 }
 
 type Mark = (Instant, Totals);
@@ -28,9 +28,14 @@ impl Trial {
     /// Notes that the copy is not behind. Rates count from here, because until now the copy may
     /// only have filled its socket's buffer.
     pub(super) fn restart(&mut self, now: Mark) {
-        if !matches!(self, Self::Failed) {
+        if !matches!(self, Self::Failed(_)) {
             *self = Self::Watching(now);
         }
+    }
+
+    /// Whether a failure is so old that it may no longer hold.
+    pub(super) fn has_expired(&self, now: Instant) -> bool {
+        matches!(*self, Self::Failed(at) if FAILURE_HOLDS <= now - at)
     }
 
     /// Whether each writer may be limited to `limit` bytes per second.
@@ -41,10 +46,13 @@ impl Trial {
             (now - at, Totals { written, copied })
         };
         match *self {
-            Self::Unneeded | Self::Failed => {}
+            Self::Unneeded | Self::Failed(_) => {}
             Self::Watching(mark) => {
                 let (time, Totals { written, copied }) = since(mark);
                 let rate = |bytes: u64| bytes * 1000 / millis(time).max(1);
+                // A copy that competes with the writes gets about as much as they do. Up to that
+                // share, a gain only shows that the follower's link is erratic.
+                let copied = copied.max(written * FAIR_PERCENT / 100);
                 let before = Totals { written: rate(written), copied: rate(copied) };
                 // A higher limit cannot have slowed anybody.
                 if u64::from(limit) < before.written {
@@ -58,11 +66,11 @@ impl Trial {
                 let gained = copied.saturating_sub(bytes(before.copied, time));
                 if bytes(before.written, COST_MAX) < spared && gained < spared / SPARED_PER_GAINED {
                     tracing::warn!("a follower's own link or disk is too slow for the writes");
-                    *self = Self::Failed;
+                    *self = Self::Failed(now);
                 }
             }
         }
-        !matches!(self, Self::Failed)
+        !matches!(self, Self::Failed(_))
     }
 }
 
@@ -72,5 +80,10 @@ fn millis(time: Duration) -> u64 {
 
 /// The trial is judged once the writers have lost the work of this time. Pages wait no longer.
 const COST_MAX: Duration = Duration::from_millis(500);
+/// A follower may recover, and a trial may err. That delays a copy for this long at most, while a
+/// follower that stays slow costs the heaviest writers under 1 % of their time.
+const FAILURE_HOLDS: Duration = Duration::from_secs(60);
+/// The share of a competing copy, in percent of the writes, with a margin for TCP's unfairness.
+const FAIR_PERCENT: u64 = 75;
 /// A shared link passes every byte on, but TCP and the copy's throttle take a moment to use it.
 const SPARED_PER_GAINED: u64 = 4;
