@@ -130,8 +130,8 @@ mod tests {
         assert!(MB / 2 < copy(64 * MB, 12 * MB, &[MB / 2, MB / 2, 1000 * MB]).1);
     }
 
-    /// Copies for five minutes to a follower whose own link has `link` bytes per second. Returns for how
-    /// many milliseconds a writer with `demand` falls behind.
+    /// Copies for five minutes to a follower whose own link has `link` bytes per second. Returns
+    /// for how many milliseconds a writer with `demand` falls behind.
     fn copy_to_slow_follower(link: u64, demand: u64, is_awaited: bool) -> u64 {
         let (mut arrears, mut totals, start) =
             (Arrears::default(), Totals::default(), Instant::now());
