@@ -1,5 +1,7 @@
 //! Plans moves, and measures shares of the keys.
 
+use std::cmp::Reverse;
+
 use super::{ALL_PPM, HolderId, KeyMap, LANES, Transfer};
 
 impl KeyMap {
@@ -119,15 +121,20 @@ impl KeyMap {
     fn plan(&mut self, giver: HolderId, widths: impl IntoIterator<Item = (HolderId, u128)>) {
         let mut spans: Vec<_> = self.spans_of(giver).collect();
         for (to, mut wanted) in widths {
+            let mut transfers = Vec::new();
             while wanted != 0
                 && let Some((start, last)) = spans.pop()
             {
                 let taken = wanted.min(width(start, last));
                 let first = last - u64::try_from(taken - 1).unwrap_or_default();
-                self.transfers.push_back(Transfer { first, last, to });
+                transfers.push(Transfer { first, last, to });
                 spans.extend((start < first).then(|| (start, first - 1)));
                 wanted -= taken;
             }
+            // Rounding leaves ranges of a few hashes. If one of them moved first, a cancelled
+            // `grow` would keep a shard without items.
+            transfers.sort_by_key(|it| Reverse(width(it.first, it.last)));
+            self.transfers.extend(transfers);
         }
         self.planned_ppm = to_ppm(self.width_left());
     }
@@ -224,6 +231,21 @@ mod tests {
                 assert!(map.share_ppm(id).abs_diff(ALL_PPM * weight(id) / sum) <= 1, "{map:?}");
             }
         }
+    }
+
+    /// Method: three moves leave the first cluster with a range of one hash at its end.
+    #[test]
+    fn a_cancelled_grow_does_not_keep_only_a_rounding_error() {
+        let mut map = KeyMap::new(9, vec![holder(0)]);
+        map.holders.extend((1..4).map(holder));
+        for weights in [[1, 1, 0, 0], [3, 1, 0, 0], [3, 2, 1, 0], [3, 2, 1, 1]] {
+            map = map.after_move();
+            map.plan_shares(|id| weights[usize::try_from(id).unwrap()]);
+        }
+        assert!(map.transfers.iter().any(|it| it.first == it.last), "{map:?}");
+        map.give(LANES);
+        map.cancel();
+        assert_eq!(map.share_ppm(3), ALL_PPM.div_ceil(14));
     }
 
     /// A map of four clusters somewhere in a move, which may have been cancelled.

@@ -148,10 +148,6 @@ impl System {
             asked.run(&format!("{verb} --rate 1 --no-wait"), &[party])?.check(0, "goes on")?;
             asked.wait_progress()?;
             party.run("shard cancel", &[])?.check(0, "done: ")?;
-            // It may keep a sliver that has moved whole, with which any later move would retire it.
-            if party.items()? == 0 {
-                asked.run("shrink", &[party])?.check(0, "done: ")?;
-            }
         } else {
             asked.run(verb, &[party])?.check(0, "done: ")?;
         }
