@@ -129,6 +129,8 @@ pub(crate) enum Action {
         index: u64,
         origin: Origin,
         seq: u64,
+        /// The limit that the leader has named in its reply.
+        write_rate: u32,
     },
 }
 

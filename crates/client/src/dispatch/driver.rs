@@ -162,12 +162,12 @@ impl Driver {
                 };
                 self.sources.push(probe.into_stream().boxed());
             }
-            Action::Find { stream, index, origin, seq } => {
+            Action::Find { stream, index, origin, seq, write_rate } => {
                 let Role::Member(barriers) = &self.dispatcher.role else { return false };
                 let found =
                     Arc::clone(&barriers.copy).find(index, origin, seq).map(move |verdict| {
                         let reply =
-                            Reply::Batch { seq, verdict, item_bytes: Vec::new(), write_rate: 0 };
+                            Reply::Batch { seq, verdict, item_bytes: Vec::new(), write_rate };
                         Event::Stream(stream, StreamEvent::Reply(reply))
                     });
                 self.sources.push(found.into_stream().boxed());

@@ -232,7 +232,7 @@ impl Batches {
             }
             Verdict::ReadLocally { index } if self.copy.is_some() => {
                 let origin = self.origin;
-                let find = |stream| Action::Find { stream, index, origin, seq };
+                let find = |stream| Action::Find { stream, index, origin, seq, write_rate };
                 return outside.actions.extend(self.line.open().map(find));
             }
             Verdict::Forgotten | Verdict::ReadLocally { .. } => Err(Unavailable::OutcomeUnknown),
