@@ -31,9 +31,11 @@ impl fmt::Display for UpgradeStep {
 impl UpgradeStep {
     /// The note that `status` shows for this step.
     fn note(&self) -> String {
+        let agents =
+            if matches!(self, Self::Finish(_)) { " once all agents are upgraded" } else { "" };
         format!(
-            "The upgrade is not finished: {self}. Until then, commands that only the new version \
-             has are refused. Once it is finished, no node can go back to the old version."
+            "The upgrade is not finished: {self}{agents}. Until then, commands that only the new \
+             version has are refused. Once it is finished, no node can go back to the old version."
         )
     }
 
