@@ -130,44 +130,52 @@ mod tests {
         assert!(MB / 2 < copy(64 * MB, 12 * MB, &[MB / 2, MB / 2, 1000 * MB]).1);
     }
 
-    /// Copies for five minutes to a follower whose own link has `link` bytes per second. Returns
-    /// for how many milliseconds a writer with `demand` falls behind.
-    fn copy_to_slow_follower(link: u64, demand: u64, is_awaited: bool) -> u64 {
-        let (mut arrears, mut totals, start) =
-            (Arrears::default(), Totals::default(), Instant::now());
-        for step in 0..30_000 {
-            let now = start + Duration::from_millis(10 * step);
-            let limit = arrears.note(totals, Floor::of_snapshot(64 * MB, 64 * MB), is_awaited, now);
-            totals.written += limit.map_or(demand, |it| demand.min(it.into())) / 100;
-            totals.copied += link / 100;
+    /// A follower whose own link limits the copy, beside one writer.
+    #[derive(Debug, Clone, Copy)]
+    struct SlowFollower {
+        floor: Floor,
+        /// Bytes per second, until the writer is first slowed and afterwards.
+        link: [u64; 2],
+        demand: u64,
+        is_awaited: bool,
+    }
+
+    impl SlowFollower {
+        /// For each of five minutes of a copy, the milliseconds by which the writer falls behind.
+        fn lost_ms(self) -> [u64; 5] {
+            let (mut arrears, mut totals) = (Arrears::default(), Totals::default());
+            let (mut now, mut lost) = (Instant::now(), [0; 5]);
+            for step in 0..30_000 {
+                let limit = arrears.note(totals, self.floor, self.is_awaited, now);
+                let written = limit.map_or(self.demand, |it| self.demand.min(it.into()));
+                lost[step / 6000] += (self.demand - written) / 100;
+                totals.written += written / 100;
+                totals.copied += self.link[usize::from(lost != [0; 5])] / 100;
+                now += Duration::from_millis(10);
+            }
+            lost.map(|bytes| bytes * 1000 / self.demand)
         }
-        300_000 - totals.written * 1000 / demand
     }
 
     #[test]
     fn a_follower_with_a_slow_link_costs_writers_half_a_second_a_minute() {
+        let floor = Floor::of_snapshot(64 * MB, 64 * MB);
         for (link, demand) in [(3 * MB / 8, MB / 2), (MB, MB / 2), (6 * MB, 100 * MB)] {
-            let lost_ms = copy_to_slow_follower(link, demand, false);
-            assert!((2000..2750).contains(&lost_ms), "{lost_ms} ms of {demand} beside {link}");
-            assert!(10_000 < copy_to_slow_follower(link, demand, true), "a voter waits for it");
+            let case = SlowFollower { floor, link: [link; 2], demand, is_awaited: false };
+            let trials: Vec<_> = case.lost_ms().into_iter().filter(|ms| *ms != 0).collect();
+            assert!(4 <= trials.len(), "{trials:?} in {case:?}");
+            assert!(trials.iter().all(|ms| (500..550).contains(ms)), "{trials:?} in {case:?}");
+            let awaited = SlowFollower { is_awaited: true, ..case }.lost_ms();
+            assert!(10_000 < awaited[0], "a voter waits for it: {awaited:?}");
         }
     }
 
     /// Method: a narrow link has just been mended, and carries a third until the trial begins.
     #[test]
     fn a_slow_link_that_recovers_is_no_gain() {
-        let (mut arrears, mut totals, start) =
-            (Arrears::default(), Totals::default(), Instant::now());
-        let (demand, mut lost) = (MB / 2, 0);
-        for step in 0..6000 {
-            let now = start + Duration::from_millis(10 * step);
-            let limit = arrears.note(totals, Floor::OF_LOG, false, now);
-            let written = limit.map_or(demand, |it| demand.min(it.into()));
-            lost += (demand - written) / 100;
-            totals.written += written / 100;
-            totals.copied += if lost == 0 { MB / 8 } else { 3 * MB / 8 } / 100;
-        }
-        assert!(lost < demand, "writers have lost {} ms", lost * 1000 / demand);
+        let (floor, link) = (Floor::OF_LOG, [MB / 8, 3 * MB / 8]);
+        let lost_ms = SlowFollower { floor, link, demand: MB / 2, is_awaited: false }.lost_ms();
+        assert!((500..1000).contains(&lost_ms[0]), "{lost_ms:?}");
     }
 
     #[test]

@@ -81,8 +81,8 @@ fn millis(time: Duration) -> u64 {
 /// The trial is judged once the writers have lost the work of this time. Pages wait about twice as
 /// long, because a pipeline goes on writing while its first replies are delayed.
 const COST_MAX: Duration = Duration::from_millis(500);
-/// A follower may recover, and a trial may err. That delays a copy for this long at most, while a
-/// follower that stays slow costs the heaviest writers one trial in each such period.
+/// A follower may recover, and a trial may err. Each wrong verdict delays a copy for this long,
+/// while a follower that stays slow costs the heaviest writers one trial in each such period.
 const FAILURE_HOLDS: Duration = Duration::from_secs(60);
 /// The share of a competing copy, in percent of the writes, with a margin for TCP's unfairness.
 const FAIR_PERCENT: u64 = 75;
