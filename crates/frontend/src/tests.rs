@@ -19,9 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::task::JoinHandle;
 
 use crate::client_state::ClientState;
-use crate::connection::serve;
+use crate::connection::{End, serve};
 use crate::listener::Address;
 use crate::options::FrontendConfig;
 use crate::registry::SocketRecord;
@@ -52,12 +53,24 @@ impl Fixture {
     }
 
     fn connect_as(&self, state: ClientState, width: usize) -> DuplexStream {
-        let (client, mut server) = tokio::io::duplex(width);
         let context = IoThreadState { client: state, ..IoThreadState::new(&self.shared, 0) };
+        self.connect_in(context, width).0
+    }
+
+    /// Also returns the server's task, with its end of the pipe if that was handed over.
+    fn connect_in(
+        &self,
+        context: IoThreadState,
+        width: usize,
+    ) -> (DuplexStream, JoinHandle<Option<DuplexStream>>) {
+        let (client, mut server) = tokio::io::duplex(width);
         let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
         let node = self.node.clone();
-        tokio::spawn(async move { serve(&mut server, node, context, entry).await });
-        client
+        let serving = tokio::spawn(async move {
+            let end = serve(&mut server, node, context, entry).await;
+            matches!(end, Ok(End::HandedOver(_))).then_some(server)
+        });
+        (client, serving)
     }
 
     /// Sends all of `input` and no more, and returns everything that comes back.

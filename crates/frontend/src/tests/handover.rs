@@ -3,7 +3,6 @@
 use protocol::RespVersion;
 
 use super::*;
-use crate::connection::End;
 
 /// Method: the handover begins after `begun`. The client then sends `rest` and, in the same packet,
 /// `begun` again, which must be left in the socket.
@@ -17,16 +16,12 @@ async fn a_busy_connection_is_handed_over_after_its_request_or_transaction() {
         let fixture = Fixture::new();
         fixture.node.log_reads();
         fixture.node.hold();
-        let (mut client, mut server) = tokio::io::duplex(1024);
         let context = IoThreadState {
             client: ClientState { resp: Some(RespVersion::default()), ..Default::default() },
             is_movable: true,
             ..IoThreadState::new(&fixture.shared, 0)
         };
-        let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
-        let node = fixture.node.clone();
-        let serving =
-            tokio::spawn(async move { (serve(&mut server, node, context, entry).await, server) });
+        let (mut client, serving) = fixture.connect_in(context, 1024);
         client.write_all(begun.as_bytes()).await.unwrap();
         fixture.settle().await;
         fixture.shared.successor.set(tokio::sync::mpsc::unbounded_channel().0).unwrap();
@@ -35,8 +30,7 @@ async fn a_busy_connection_is_handed_over_after_its_request_or_transaction() {
         client.write_all([rest, begun].concat().as_bytes()).await.unwrap();
         fixture.node.release_all();
 
-        let (end, mut server) = serving.await.unwrap();
-        assert!(matches!(end, Ok(End::HandedOver(_))), "closed after {begun:?}");
+        let mut server = serving.await.unwrap().unwrap_or_else(|| panic!("closed after {begun:?}"));
         expect(&mut client, replies).await;
         expect(&mut server, begun).await;
     }
