@@ -48,9 +48,12 @@ impl<'a> Operator<'a> {
     /// Ends the preparations with a healthy cluster and the plan's leader, and admits the trouble.
     pub(super) fn begin(&self) -> Result<()> {
         wait_every(LOOK_EVERY, "the first leader", PATIENCE, || {
-            if self.bed.nodes.seen_leader(0)? != self.plan.leader {
+            let leads = || self.bed.nodes.seen_leader(0).map(|node| node == self.plan.leader);
+            if !leads()? {
                 self.bed.nodes.move_leader(0, self.plan.leader)?;
             }
+            // If another node wins the election, a trouble for followers would strike the leader.
+            ensure!(leads()?, "another node leads");
             Ok(())
         })?;
         self.wait_ok(0)?;
