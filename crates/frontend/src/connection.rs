@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::{Backend, Unavailable};
 use protocol::{ProtocolError, ReplyTo, RespReply, TextReply};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
@@ -25,11 +25,9 @@ use crate::state::{IoThreadState, ServerState};
 
 mod input;
 mod jam;
+mod stream;
 
-/// A socket, with TLS or without, or the two halves of an exchange of datagrams.
-pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
+pub(crate) use stream::ClientStream;
 
 /// How a connection has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,6 +137,8 @@ struct Connection<'a, 's, B: Backend> {
     settling: Option<Pin<Box<Sleep>>>,
     /// When the connection last executed requests, by `coarse_wall_ms`.
     stepped_at_ms: u64,
+    /// The number of the process's pauses at that time.
+    pause_count: u64,
     stream: &'a mut dyn ClientStream,
     session: Session<B>,
     input: InputBuffer,
@@ -212,6 +212,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             roused,
             settling: None,
             stepped_at_ms: 0,
+            pause_count: 0,
             stream,
             session: Session::new(backend, context.clone(), Arc::clone(&entry)),
             input: InputBuffer::default(),

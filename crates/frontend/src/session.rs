@@ -62,6 +62,8 @@ pub(crate) struct Session<B: Backend> {
     pub(crate) old_len: usize,
     /// The number of standstills that `old_len` accounts for.
     pub(crate) standstills: u64,
+    /// Whether the client hung up while the process was paused.
+    pub(crate) has_given_up: bool,
     /// Bytes at the front of the input that a broken chain has put back.
     repeated_len: usize,
     logging: logged::Logging,
@@ -223,6 +225,7 @@ impl<B: Backend> Session<B> {
             skip: 0,
             old_len: 0,
             standstills: 0,
+            has_given_up: false,
             repeated_len: 0,
             logging: logged::Logging::default(),
             passed: None,
@@ -594,7 +597,8 @@ impl<B: Backend> Session<B> {
         reply_to: ReplyTo,
         answer: impl FnOnce() -> PendingReply,
     ) -> Result<(), Need> {
-        match self.check_age() {
+        // A client that expects no reply may hang up without giving up.
+        match if reply_to.is_quiet() { self.check_quiet_age() } else { self.check_age() } {
             Ok(since) => self.propose_at_age(command, since, answer),
             Err(error) => self.refuse_old(error, reply_to),
         }
@@ -636,6 +640,10 @@ impl<B: Backend> Session<B> {
     /// The start of the budget of the write at the front, or the error for a write that is too
     /// old: its client may have timed out and written a newer value elsewhere.
     fn check_age(&self) -> Result<Instant, Failure> {
+        if self.has_given_up { Err(STOOD_STILL) } else { self.check_quiet_age() }
+    }
+
+    fn check_quiet_age(&self) -> Result<Instant, Failure> {
         if self.old_len != 0 {
             return Err(STOOD_STILL);
         }

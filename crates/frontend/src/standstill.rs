@@ -4,8 +4,12 @@
 //! another endpoint. Each socket therefore records how many standstills had ended when it was last
 //! found empty. While that number is behind the process's count, input may be old, and writes are
 //! refused.
+//!
+//! A client may still be waiting after a *pause* that is shorter than the budget, so its writes are
+//! refused only if it has hung up. TCP does not tell that from a half-close, as by `nc -N`: at
+//! worst, such a client gets an error for the writes that it sends around a pause.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,24 +18,39 @@ use tokio::time::sleep;
 
 use crate::clock::boot_ms;
 
-/// Counts how often this process stood still for longer than the operation budget.
+/// Counts how often this process stood still for longer than the operation budget, and how often it
+/// was paused at all.
 #[derive(Debug)]
 pub(crate) struct Standstills {
     limit_ms: u64,
-    /// The time, by [`boot_ms`], after which a missing tick means that the process stood still.
-    due_ms: Mutex<u64>,
+    pause_ms: u64,
+    times: Mutex<Times>,
     count: AtomicU64,
+    pause_count: AtomicU64,
+    has_just_resumed: AtomicBool,
     /// Wakes the tasks that wait for clients when a standstill has ended or draining starts.
     pub(crate) roused: Notify,
 }
 
+/// Readings of [`boot_ms`].
+#[derive(Debug)]
+struct Times {
+    /// When the process was last known to run.
+    ran_ms: u64,
+    /// When the last pause ended.
+    resumed_ms: u64,
+}
+
 impl Standstills {
-    pub(crate) fn new(budget: Duration) -> Self {
+    pub(crate) fn new(budget: Duration, pause: Duration) -> Self {
         let limit = budget.saturating_add(TICK);
         Self {
             limit_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
-            due_ms: Mutex::new(u64::MAX),
+            pause_ms: u64::try_from(pause.min(limit).as_millis()).unwrap_or(u64::MAX),
+            times: Mutex::new(Times { ran_ms: u64::MAX, resumed_ms: 0 }),
             count: AtomicU64::new(0),
+            pause_count: AtomicU64::new(0),
+            has_just_resumed: AtomicBool::new(false),
             roused: Notify::new(),
         }
     }
@@ -40,20 +59,34 @@ impl Standstills {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Whether a standstill may lie between two readings of the wall clock, which may have jumped.
-    pub(crate) fn may_be_between(&self, before_ms: u64, now_ms: u64) -> bool {
-        self.limit_ms < now_ms.abs_diff(before_ms)
+    pub(crate) fn pause_count(&self) -> u64 {
+        self.pause_count.load(Ordering::Relaxed)
     }
 
-    /// Counts the standstill that has just ended, if any. The first thread to run detects the
-    /// standstill, before it executes a request.
+    /// Whether connections may still be reading the input that arrived during the last pause.
+    pub(crate) fn has_just_resumed(&self) -> bool {
+        self.has_just_resumed.load(Ordering::Relaxed)
+    }
+
+    /// Whether a pause may lie between two readings of the wall clock, which may have jumped.
+    pub(crate) fn may_be_between(&self, before_ms: u64, now_ms: u64) -> bool {
+        self.pause_ms < now_ms.abs_diff(before_ms)
+    }
+
+    /// Counts the pause or standstill that has just ended, if any. The first thread to run detects
+    /// it, before it executes a request.
     pub(crate) fn look(&self, now_ms: u64) {
-        let mut due_ms = self.due_ms.lock();
-        if *due_ms < now_ms {
-            *due_ms = now_ms.saturating_add(self.limit_ms);
-            // Under the lock, so that a thread that comes second sees the new count.
+        let mut times = self.times.lock();
+        let gap_ms = now_ms.saturating_sub(times.ran_ms);
+        // Under the lock, so that a thread that comes second sees the new counts.
+        if self.pause_ms < gap_ms {
+            *times = Times { ran_ms: now_ms, resumed_ms: now_ms };
+            self.pause_count.fetch_add(1, Ordering::Relaxed);
+            self.has_just_resumed.store(true, Ordering::Relaxed);
+        }
+        if self.limit_ms < gap_ms {
             self.count.fetch_add(1, Ordering::Relaxed);
-            drop(due_ms);
+            drop(times);
             self.roused.notify_waiters();
         }
     }
@@ -61,7 +94,11 @@ impl Standstills {
     /// Records that the process is running at `now_ms`.
     pub(crate) fn tick(&self, now_ms: u64) {
         self.look(now_ms);
-        *self.due_ms.lock() = now_ms.saturating_add(self.limit_ms);
+        let mut times = self.times.lock();
+        times.ran_ms = now_ms;
+        if self.pause_ms <= now_ms.saturating_sub(times.resumed_ms) {
+            self.has_just_resumed.store(false, Ordering::Relaxed);
+        }
     }
 
     /// Ticks until the future is dropped.
@@ -89,7 +126,7 @@ impl Standstills {
 
 /// The period of ticks. A standstill is always detected if it exceeds the operation budget by this
 /// much.
-const TICK: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_millis(200);
 /// The time that an I/O thread gets after a standstill to learn which sockets are readable. The
 /// kernel reports only some sockets per call, and thousands of clients may have sent requests.
 pub(crate) const ARRIVAL: Duration = Duration::from_millis(100);

@@ -22,7 +22,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;
 
 use crate::client_state::ClientState;
-use crate::connection::{End, serve};
+use crate::connection::{ClientStream, End, serve};
 use crate::listener::Address;
 use crate::options::FrontendConfig;
 use crate::registry::SocketRecord;
@@ -111,7 +111,7 @@ async fn exchange(client: DuplexStream, input: &[u8]) -> String {
 }
 
 /// Reads exactly `want` from the server.
-async fn expect(client: &mut DuplexStream, want: &str) {
+async fn expect(client: &mut impl ClientStream, want: &str) {
     let mut have = vec![0; want.len()];
     let read = tokio::time::timeout(DEADLINE, client.read_exact(&mut have));
     read.await.unwrap_or_else(|_| panic!("no reply, wanted {want:?}")).unwrap();

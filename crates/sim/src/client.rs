@@ -230,7 +230,7 @@ impl Client {
 }
 
 /// How long an endpoint must be frozen until all of its requests are void: the operation budget,
-/// and the second that a process may take to notice a standstill.
+/// and more than the time that a process may take to notice a standstill.
 fn void_after_us(cluster: &Cluster) -> u64 {
     u64::try_from(cluster.setup.timing().budget.as_micros()).unwrap_or(u64::MAX) + 1_100_000
 }

@@ -1,6 +1,8 @@
 //! Requests sent to a suspended endpoint do not overwrite items that were stored meanwhile.
 
 use std::fs;
+use std::io::{Write, read_to_string};
+use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -31,6 +33,61 @@ fn an_agent_that_stood_still_executes_nothing_old() -> Result<()> {
     let (pid, port) = (agent.pid(), agent.port());
     stand_still(pid, port, cluster.client_port(0), |signal| agent.signal(signal))?;
     cluster.finish()
+}
+
+/// Method: a follower and an agent are each paused for a fraction of the budget. One client waits.
+/// Two hang up, of which one has connected during the pause, and their keys are written elsewhere.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_short_pause_runs_no_write_that_was_given_up() -> Result<()> {
+    let _alone = alone();
+    let cluster = Cluster::start(3)?;
+    let leader = cluster.leader()?;
+    let (node, other) = ((leader + 1) % 3, cluster.client_port(leader));
+    let (pid, port) = (cluster.pid(node)?, cluster.client_port(node));
+    pause_briefly(pid, port, other, |signal| cluster.signal(node, signal)).context("the node")?;
+    let mut agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
+    let (pid, port) = (agent.pid(), agent.port());
+    pause_briefly(pid, port, other, |signal| agent.signal(signal)).context("the agent")?;
+    cluster.finish()
+}
+
+fn pause_briefly(
+    pid: u32,
+    port: u16,
+    other: u16,
+    mut tell: impl FnMut(Signal) -> Result<()>,
+) -> Result<()> {
+    let mut waiting = TextClient::connect(port)?;
+    let gone = TcpStream::connect(("127.0.0.1", port))?;
+    waiting.set("first", 0, 0, b"here")?;
+    tell(Signal::SIGSTOP)?;
+    wait_for("all threads to stop", SERVES_WITHIN, || threads_have_stopped(pid))?;
+    let stopped = Instant::now();
+    waiting.send(b"set waiting 0 0 1\r\n1\r\n")?;
+    let mut elsewhere = TextClient::connect(other)?;
+    let mut clients = [("gone", gone), ("late", TcpStream::connect(("127.0.0.1", port))?)];
+    for (key, client) in &mut clients {
+        write!(client, "set {key} 0 0 3\r\nold\r\n")?;
+        // The endpoint sees this as a close, and the test learns when the request has ended.
+        client.shutdown(Shutdown::Write)?;
+        elsewhere.set(key, 0, 0, b"new")?;
+    }
+    while stopped.elapsed() < SHORT_PAUSE {
+        pause();
+    }
+    tell(Signal::SIGCONT)?;
+
+    let reply = waiting.line()?;
+    ensure!(reply == "STORED", "the client that waits: {reply:?}");
+    for (key, client) in clients {
+        client.set_read_timeout(Some(SERVES_WITHIN))?;
+        let reply = read_to_string(client)?;
+        let item = elsewhere.get(key)?.with_context(|| format!("{key} is gone"))?;
+        ensure!(item.value == b"new", "{key} was overwritten by an old request");
+        ensure!(reply.trim_end() == REFUSED, "{key}: {reply:?}");
+    }
+    Ok(())
 }
 
 /// Suspends the endpoint at `port` and sends it three writes: from a client that waits, one that
@@ -99,4 +156,6 @@ const REFUSED: &str = "SERVER_ERROR endpoint was suspended, nothing was done";
 /// The suspension lasts some seconds longer than the operation budget, which is 4.5 s in these
 /// clusters.
 const STANDSTILL: Duration = Duration::from_secs(8);
+/// The time after which the documented health check of HAProxy closes the connections of a node.
+const SHORT_PAUSE: Duration = Duration::from_millis(500);
 const SERVES_WITHIN: Duration = Duration::from_secs(30);

@@ -108,8 +108,8 @@ impl<B: Backend> Connection<'_, '_, B> {
         }
     }
 
-    /// Marks the requests that may have arrived before a standstill ended, so that writes among
-    /// them are refused.
+    /// Marks the requests that may have arrived before a standstill ended, or that their client
+    /// gave up during a pause, so that writes among them are refused.
     pub(super) fn mark_old_requests(&mut self) {
         let (standstills, now_ms) = (&self.shared.standstills, coarse_wall_ms());
         let before_ms = std::mem::replace(&mut self.stepped_at_ms, now_ms);
@@ -119,6 +119,12 @@ impl<B: Backend> Connection<'_, '_, B> {
         self.session.standstills = standstills.count();
         if self.context.standstills_past != self.session.standstills {
             self.session.old_len = self.input.len();
+        }
+        let pause_count = standstills.pause_count();
+        let was_paused = std::mem::replace(&mut self.pause_count, pause_count) != pause_count;
+        // A connection that waited for the cluster may get here long after the pause.
+        if standstills.has_just_resumed() || was_paused && self.turn.is_some() {
+            self.session.has_given_up = self.session.has_given_up || self.stream.has_hung_up();
         }
     }
 

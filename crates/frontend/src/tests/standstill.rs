@@ -1,12 +1,18 @@
 //! Requests that waited while the process stood still change nothing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
+use tokio::net::UnixStream;
 
 use super::{Fixture, expect};
 use crate::clock::boot_ms;
+use crate::connection::serve;
+use crate::listener::Address;
+use crate::registry::SocketRecord;
 use crate::standstill::Standstills;
+use crate::state::IoThreadState;
 
 const REFUSED: &str = "SERVER_ERROR endpoint was suspended, nothing was done\r\n";
 const HOUR_MS: u64 = 3_600_000;
@@ -23,10 +29,10 @@ fn stand_still(fixture: &Fixture) {
 /// beyond it; the first caller detects the standstill, and it is counted once.
 #[test]
 fn a_standstill_is_counted_once_by_whoever_runs_first() {
-    let standstills = Standstills::new(Duration::from_secs(2));
+    let standstills = Standstills::new(Duration::from_secs(2), Duration::from_millis(400));
     standstills.look(HOUR_MS);
     assert_eq!(standstills.count(), 0, "nobody has ticked yet");
-    for now_ms in [0, 1_000, 3_999, 6_999] {
+    for now_ms in [3_200, 3_400, 5_599, 7_799] {
         standstills.tick(now_ms);
     }
     standstills.look(9_999);
@@ -122,4 +128,54 @@ async fn whoever_sent_nothing_meanwhile_is_refused_nothing() {
     // A drain still wakes the silent connection.
     fixture.shared.start_draining();
     assert_eq!(tokio::io::AsyncReadExt::read(&mut silent, &mut [0]).await.unwrap(), 0);
+}
+
+/// Ticks at the given times, which are ahead of the machine's clock as in [`stand_still`].
+fn tick_at(fixture: &Fixture, times_ms: &[u64]) {
+    times_ms.iter().for_each(|ms| fixture.shared.standstills.tick(u64::MAX / 2 + ms));
+}
+
+/// Connects over a socket in which `requests` are waiting. A pipe would not show a hang-up.
+fn send_on_socket(fixture: &Fixture, requests: &str) -> UnixStream {
+    let (client, mut server) = UnixStream::pair().unwrap();
+    assert_eq!(nix::unistd::write(&client, requests.as_bytes()), Ok(requests.len()));
+    let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
+    let (node, context) = (fixture.node.clone(), IoThreadState::new(&fixture.shared, 0));
+    tokio::spawn(async move { serve(&mut server, node, context, entry).await });
+    client
+}
+
+/// Method: writes wait through a pause within the budget. The first client hangs up behind more
+/// input than a connection reads at once. The last one closes its side long after the pause.
+#[tokio::test]
+async fn a_short_pause_refuses_only_the_writes_that_were_given_up() {
+    let fixture = Fixture::new();
+    let large = format!("set k 0 0 50000\r\n{}\r\n", "x".repeat(50_000));
+    let mut gone = send_on_socket(&fixture, &format!("set k 0 0 3\r\nold\r\n{large}get k\r\n"));
+    let mut loader = send_on_socket(&fixture, "set l 0 0 1 noreply\r\n1\r\nget l\r\n");
+    let mut patient = send_on_socket(&fixture, "set p 0 0 1\r\n1\r\n");
+    gone.shutdown().await.unwrap();
+    loader.shutdown().await.unwrap();
+    tick_at(&fixture, &[0, 500]);
+    expect(&mut gone, &format!("{REFUSED}{REFUSED}END\r\n")).await;
+    expect(&mut loader, "VALUE l 0 1\r\n1\r\nEND\r\n").await;
+    expect(&mut patient, "STORED\r\n").await;
+
+    tick_at(&fixture, &[700, 900]);
+    let mut later = send_on_socket(&fixture, "set k 0 0 1\r\n1\r\n");
+    later.shutdown().await.unwrap();
+    expect(&mut later, "STORED\r\n").await;
+}
+
+/// Method: a write stands behind a request that the cluster answers only long after the pause.
+#[tokio::test]
+async fn a_write_behind_a_slow_request_is_given_up_too() {
+    let fixture = Fixture::new();
+    fixture.node.hold();
+    let mut gone = send_on_socket(&fixture, "set a 0 0 1\r\n1\r\nmn\r\nset k 0 0 3\r\nold\r\n");
+    fixture.until("the write is under way", |fixture| fixture.node.held_count() == 1).await;
+    gone.shutdown().await.unwrap();
+    tick_at(&fixture, &[0, 500, 700, 900]);
+    fixture.node.release_all();
+    expect(&mut gone, &format!("STORED\r\nMN\r\n{REFUSED}")).await;
 }
