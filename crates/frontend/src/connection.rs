@@ -133,8 +133,8 @@ struct Connection<'a, 's, B: Backend> {
     shared: &'s ServerState,
     roused: Pin<&'a mut Notified<'s>>,
     /// Set when nothing could be read after a standstill, until it is certain that no old request
-    /// is left.
-    settling: Option<Pin<Box<Sleep>>>,
+    /// is left. The number is `moved_len` at that time.
+    settling: Option<(Pin<Box<Sleep>>, u64)>,
     /// When the connection last executed requests, by `coarse_wall_ms`.
     stepped_at_ms: u64,
     /// The number of the process's pauses at that time.

@@ -174,7 +174,7 @@ impl Deadlines {
 const STEP_COUNT: u32 = 32;
 /// More than Linux buffers at both ends of a connection. A client that never lets its socket run
 /// empty has sent later input after the failure.
-const BACKLOG_LEN_MAX: u64 = 16 << 20;
+pub(crate) const BACKLOG_LEN_MAX: u64 = 16 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -15,6 +15,7 @@ use super::Connection;
 use crate::budget::Buffers;
 use crate::buffer::READ_LEN;
 use crate::clock::{boot_ms, coarse_ms, coarse_wall_ms};
+use crate::deadline::BACKLOG_LEN_MAX;
 use crate::standstill::ARRIVAL;
 
 impl<B: Backend> Connection<'_, '_, B> {
@@ -152,8 +153,10 @@ impl<B: Backend> Connection<'_, '_, B> {
             self.roused.set(standstills.roused.notified());
             let _ = self.roused.as_mut().poll(cx);
         }
-        let settling = self.settling.get_or_insert_with(|| Box::pin(sleep(ARRIVAL)));
-        if settling.as_mut().poll(cx).is_ready() {
+        let (arrival, moved_len) =
+            self.settling.get_or_insert_with(|| (Box::pin(sleep(ARRIVAL)), self.moved_len));
+        let has_backlog = self.input.len() != 0 && self.moved_len - *moved_len <= BACKLOG_LEN_MAX;
+        if arrival.as_mut().poll(cx).is_ready() && !has_backlog {
             self.settling = None;
             self.context.standstills_past = count;
         }

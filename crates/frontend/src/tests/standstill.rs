@@ -46,7 +46,7 @@ fn a_standstill_is_counted_once_by_whoever_runs_first() {
 }
 
 /// Method: a client has sent writes and reads, one of them not whole, when the process stops. Only
-/// reads are answered; the rest of the last write comes later and does not make it new.
+/// reads are answered; the rest of the last write comes later, and the backlog goes on behind it.
 #[tokio::test(start_paused = true)]
 async fn writes_that_waited_are_refused_and_reads_are_not() {
     let fixture = Fixture::new();
@@ -62,8 +62,8 @@ async fn writes_that_waited_are_refused_and_reads_are_not() {
     expect(&mut client, &REFUSED.repeat(7)).await;
     expect(&mut client, "VALUE k 0 3\r\nnew\r\nEND\r\n").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    client.write_all(b"ld\r\n").await.unwrap();
-    expect(&mut client, REFUSED).await;
+    client.write_all(b"ld\r\nset k 0 0 3\r\nold\r\n").await.unwrap();
+    expect(&mut client, &REFUSED.repeat(2)).await;
     assert_eq!(fixture.node.proposed_count(), proposed_count);
 
     client.write_all(b"set k 0 0 5\r\nnewer\r\nget k\r\n").await.unwrap();
