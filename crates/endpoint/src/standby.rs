@@ -155,6 +155,10 @@ impl Standby {
 pub fn calls_for_new_replica(fatal: &Fatal) -> bool {
     matches!(
         fatal,
-        Fatal::Missed { .. } | Fatal::Strayed(_) | Fatal::Succeeded { .. } | Fatal::Voted
+        Fatal::GivenUp(_)
+            | Fatal::Missed { .. }
+            | Fatal::Strayed(_)
+            | Fatal::Succeeded { .. }
+            | Fatal::Voted
     )
 }

@@ -81,7 +81,11 @@ pub(crate) fn run_until_stopped(
 fn start_again(config: &Config, error: anyhow::Error) -> Failure {
     match error.downcast_ref() {
         Some(fatal) if endpoint::calls_for_new_replica(fatal) => {
-            match service::busy(|| config.data_dir.as_ref().map(DataDir::put_aside).transpose()) {
+            // Files that stay would take the space that is planned for the new replica.
+            let is_useless = matches!(fatal, Fatal::GivenUp(_));
+            let clear =
+                |dir: &DataDir| if is_useless { dir.discard() } else { dir.put_aside().map(Some) };
+            match service::busy(|| config.data_dir.as_ref().map_or(Ok(None), clear)) {
                 Ok(None) => tracing::warn!("{fatal}: restarting as a new replica without items"),
                 Ok(Some(aside)) => {
                     tracing::warn!("{fatal}: old files moved to {}", aside.display());

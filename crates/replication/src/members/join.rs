@@ -70,7 +70,7 @@ impl FoundPeer {
     fn check_welcome(&self) -> Result<(), Fatal> {
         let why = "the other nodes have removed this node, because it was silent for too long while \
                    it joined";
-        if self.gave_me_up { Err(Fatal::Strayed(why.to_owned())) } else { Ok(()) }
+        if self.gave_me_up { Err(Fatal::GivenUp(why.to_owned())) } else { Ok(()) }
     }
 }
 

@@ -74,7 +74,8 @@ fn consequence(proof: &pb::HelloReply, keeps_vote: bool, waited: Duration) -> Op
         (false, false) if waited < EXPLAINED_WITHIN => None,
         // A leader of that version gives no reason, and removes no node by itself.
         (false, false) if !is_complete(proof) => Some(Fatal::Removed),
-        (false, _) => Some(Fatal::Strayed(why.to_owned())),
+        (false, true) if keeps_vote => Some(Fatal::Strayed(why.to_owned())),
+        (false, _) => Some(Fatal::GivenUp(why.to_owned())),
     }
 }
 

@@ -40,6 +40,10 @@ pub enum Fatal {
     /// restored, or its items differ. The text gives the evidence.
     #[error("this node does not fit its cluster any more: {0}")]
     Strayed(String),
+    /// The cluster has removed this replica, which had no disk or no vote yet, and so has nothing
+    /// that the others lack. The text gives the reason.
+    #[error("this node does not fit its cluster any more: {0}")]
+    GivenUp(String),
     /// Another node has sent data that this version cannot read, and that must not be skipped.
     #[error("version {version} of raftcached is too old for this cluster: {what}")]
     TooOld {

@@ -84,6 +84,20 @@ impl DataDir {
         }
         Ok(aside)
     }
+
+    /// Deletes the identity and its replica. If an earlier replica is here too, which may be the
+    /// last copy of the items, the files are only [put aside](Self::put_aside). Returns the path of
+    /// the files that remain.
+    ///
+    /// # Errors
+    ///
+    /// If the files cannot be put aside.
+    pub fn discard(&self) -> Result<Option<PathBuf>, DataDirError> {
+        let aside = self.put_aside()?;
+        let is_alone = std::fs::read_dir(&aside).is_ok_and(|names| names.count() == 2);
+        let is_deleted = is_alone && std::fs::remove_dir_all(&aside).is_ok();
+        Ok((!is_deleted).then_some(aside))
+    }
 }
 
 /// When a write counts as safe on one node.
@@ -740,6 +754,19 @@ mod tests {
             assert_eq!(moved, dir.path().join(aside));
             assert!(moved.join(IDENTITY).exists());
         }
+    }
+
+    #[test]
+    fn a_discarded_replica_is_deleted_but_its_predecessor_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = config(dir.path(), Durability::Os);
+        write_and_close(open(dir.path(), Durability::Os, 1).unwrap(), 9);
+        assert_eq!(config.discard().unwrap(), None);
+        write_and_close(open(dir.path(), Durability::Os, 2).unwrap(), 9);
+        edit_identity(dir.path(), |identity| identity.boot_id = "another".to_owned());
+        write_and_close(open(dir.path(), Durability::Os, 3).unwrap(), 0);
+        assert_eq!(config.discard().unwrap(), Some(dir.path().join("old-1")));
+        assert!(dir.path().join("old-1/replica-0000000000000002").exists());
     }
 
     /// `member recover` gives the state of a lost cluster to a new replica.
