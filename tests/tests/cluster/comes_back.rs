@@ -39,6 +39,42 @@ fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
     fleet.finish()
 }
 
+/// The files of a first attempt would take half of the smallest planned disk.
+///
+/// Method: both followers die, and one returns with an empty disk. Within its long lease, the leader
+/// admits that node, but cannot commit this. The node is then paused until it has been given up.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_join_that_starts_over_leaves_no_files_behind() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(3)?;
+    let options = format!("{} --election-timeout 2000..3000", fleet.join(3));
+    let start = |node| fleet.start(node, &format!("{options} {}", data_dir(&fleet, node)));
+    (0..3).try_for_each(start)?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    let leader = fleet.leader(0)?;
+    let (joining, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    fleet.kill(joining)?;
+    std::fs::remove_dir_all(data(&fleet, joining))?;
+    fleet.store(leader, b"alice")?;
+    fleet.kill(other)?;
+    start(joining)?;
+    wait_for("the admission", SOON, || {
+        ensure!(fleet.status(leader)?.nodes.len() == 4, "there is no learner");
+        Ok(())
+    })?;
+    fleet.signal(joining, Signal::SIGSTOP)?;
+    start(other)?;
+    fleet.wait_log(leader, "has fallen silent while it joined")?;
+    fleet.signal(joining, Signal::SIGCONT)?;
+    fleet.wait_log(joining, "does not fit its cluster any more")?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.expect(&[0, 1, 2], b"alice")?;
+    let names: Vec<_> = std::fs::read_dir(data(&fleet, joining))?.collect();
+    ensure!(names.len() == 3, "more than a lock, an identity and a replica: {names:?}");
+    fleet.finish()
+}
+
 /// Method: the first node bootstraps alone and the others join it. The first node restarts with an
 /// empty disk while the others are paused, and so bootstraps another cluster. When the others
 /// resume, the node must rejoin them, even if it was restarted once more in between.
