@@ -37,9 +37,9 @@ fn a_standstill_is_counted_once_by_whoever_runs_first() {
     }
     standstills.look(9_999);
     assert_eq!(standstills.count(), 0, "a tick that is late by the budget");
-    standstills.look(10_000);
-    standstills.look(10_001);
-    standstills.tick(10_002);
+    standstills.look(12_200);
+    standstills.look(12_201);
+    standstills.tick(12_202);
     assert_eq!(standstills.count(), 1);
     standstills.tick(HOUR_MS);
     assert_eq!(standstills.count(), 2);
