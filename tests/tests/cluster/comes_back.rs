@@ -48,7 +48,8 @@ fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
 fn a_join_that_starts_over_leaves_no_files_behind() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(3)?;
-    let options = format!("{} --election-timeout 2000..3000", fleet.join(3));
+    let options =
+        format!("{} --election-timeout 2000..3000 --operation-budget 4500", fleet.join(3));
     let start = |node| fleet.start(node, &format!("{options} {}", data_dir(&fleet, node)));
     (0..3).try_for_each(start)?;
     fleet.wait_members(&[0, 1, 2], SOON)?;
