@@ -35,9 +35,9 @@ pub struct FrontendConfig {
     /// The time within which a request is answered (`--operation-budget`). A write that waited
     /// longer because the process stood still is refused.
     pub operation_budget: Duration,
-    /// After the process was paused for this long, the writes of clients that have hung up are
-    /// refused. The default is below the 500 ms of the documented health check of HAProxy.
-    pub pause: Duration,
+    /// The period of the timer by which the process notices that it was paused. By default, it
+    /// notices a pause of 400 ms, which is below the 500 ms of HAProxy's documented health check.
+    pub pause_tick: Duration,
     /// The time without a request after which a connection is closed (`-o idle_timeout`), if any.
     pub idle_timeout: Option<Duration>,
     /// The only dialect that clients may speak (`-B`). With `None`, the first byte decides.
@@ -125,7 +125,7 @@ impl Default for FrontendConfig {
             buffers_len_max: 256 * 1024 * 1024,
             requests_per_turn: 1024,
             operation_budget: Duration::from_secs(2),
-            pause: Duration::from_millis(400),
+            pause_tick: Duration::from_millis(200),
             idle_timeout: None,
             protocol: None,
             auth: Auth::default(),

@@ -22,6 +22,7 @@ use crate::clock::boot_ms;
 /// was paused at all.
 #[derive(Debug)]
 pub(crate) struct Standstills {
+    tick: Duration,
     limit_ms: u64,
     pause_ms: u64,
     times: Mutex<Times>,
@@ -42,11 +43,13 @@ struct Times {
 }
 
 impl Standstills {
-    pub(crate) fn new(budget: Duration, pause: Duration) -> Self {
-        let limit = budget.saturating_add(TICK);
+    pub(crate) fn new(budget: Duration, tick: Duration) -> Self {
+        let gap_ms =
+            |delay| u64::try_from(tick.saturating_add(delay).as_millis()).unwrap_or(u64::MAX);
         Self {
-            limit_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
-            pause_ms: u64::try_from(pause.min(limit).as_millis()).unwrap_or(u64::MAX),
+            tick,
+            limit_ms: gap_ms(budget),
+            pause_ms: gap_ms(PAUSE.min(budget)),
             times: Mutex::new(Times { ran_ms: u64::MAX, resumed_ms: 0 }),
             count: AtomicU64::new(0),
             pause_count: AtomicU64::new(0),
@@ -96,7 +99,7 @@ impl Standstills {
         self.look(now_ms);
         let mut times = self.times.lock();
         times.ran_ms = now_ms;
-        if self.pause_ms <= now_ms.saturating_sub(times.resumed_ms) {
+        if RESUMING_MS <= now_ms.saturating_sub(times.resumed_ms) {
             self.has_just_resumed.store(false, Ordering::Relaxed);
         }
     }
@@ -105,7 +108,7 @@ impl Standstills {
     pub(crate) async fn keep_ticking(&self) {
         loop {
             self.tick(boot_ms());
-            sleep(TICK).await;
+            sleep(self.tick).await;
         }
     }
 
@@ -124,9 +127,10 @@ impl Standstills {
     }
 }
 
-/// The period of ticks. A standstill is always detected if it exceeds the operation budget by this
-/// much.
-const TICK: Duration = Duration::from_millis(200);
+/// The delay of a tick that counts as a pause: more than a CPU quota's period of 100 ms.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The least time that connections get to read the input of a pause.
+const RESUMING_MS: u64 = 400;
 /// The time that an I/O thread gets after a standstill to learn which sockets are readable. The
 /// kernel reports only some sockets per call, and thousands of clients may have sent requests.
 pub(crate) const ARRIVAL: Duration = Duration::from_millis(100);

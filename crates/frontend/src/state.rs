@@ -109,7 +109,7 @@ impl ServerState {
             prefixes: Prefixes::new(options.prefix_delimiter, options.detail_enabled),
             watchers: Watchers::default(),
             budget: Arc::new(Budget::new(options.buffers_len_max, thread_count)),
-            standstills: Standstills::new(options.operation_budget, options.pause),
+            standstills: Standstills::new(options.operation_budget, options.pause_tick),
             options,
             counters: AllCounters::new(thread_count),
             open: std::iter::repeat_with(AtomicUsize::default).take(thread_count).collect(),

@@ -371,8 +371,8 @@ pub fn serve(node: OneNode) -> Result<SocketAddr, ListenError> {
     let listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into())?;
     let Address::Tcp(address) = *listener.address() else { unreachable!("bound to TCP") };
     // Tests half-close their connections, which must also work on a machine that stalls.
-    let pause = std::time::Duration::MAX;
-    let config = FrontendConfig { threads: 1, pause, ..FrontendConfig::default() };
+    let pause_tick = std::time::Duration::from_secs(3600);
+    let config = FrontendConfig { threads: 1, pause_tick, ..FrontendConfig::default() };
     listener.listen(config.backlog)?;
     std::thread::spawn(move || -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

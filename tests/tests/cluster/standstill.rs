@@ -45,14 +45,17 @@ fn a_short_pause_runs_no_write_that_was_given_up() -> Result<()> {
     let leader = cluster.leader()?;
     let (node, other) = ((leader + 1) % 3, cluster.client_port(leader));
     let (pid, port) = (cluster.pid(node)?, cluster.client_port(node));
-    pause_briefly(pid, port, other, |signal| cluster.signal(node, signal)).context("the node")?;
+    pause_briefly(NODE_PAUSE, pid, port, other, |signal| cluster.signal(node, signal))
+        .context("the node")?;
     let mut agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
     let (pid, port) = (agent.pid(), agent.port());
-    pause_briefly(pid, port, other, |signal| agent.signal(signal)).context("the agent")?;
+    pause_briefly(AGENT_PAUSE, pid, port, other, |signal| agent.signal(signal))
+        .context("the agent")?;
     cluster.finish()
 }
 
 fn pause_briefly(
+    time: Duration,
     pid: u32,
     port: u16,
     other: u16,
@@ -73,7 +76,7 @@ fn pause_briefly(
         client.shutdown(Shutdown::Write)?;
         elsewhere.set(key, 0, 0, b"new")?;
     }
-    while stopped.elapsed() < SHORT_PAUSE {
+    while stopped.elapsed() < time {
         pause();
     }
     tell(Signal::SIGCONT)?;
@@ -157,5 +160,7 @@ const REFUSED: &str = "SERVER_ERROR endpoint was suspended, nothing was done";
 /// clusters.
 const STANDSTILL: Duration = Duration::from_secs(8);
 /// The time after which the documented health check of HAProxy closes the connections of a node.
-const SHORT_PAUSE: Duration = Duration::from_millis(500);
+const NODE_PAUSE: Duration = Duration::from_millis(500);
+/// Just over the shortest pause that an agent always notices.
+const AGENT_PAUSE: Duration = Duration::from_millis(1250);
 const SERVES_WITHIN: Duration = Duration::from_secs(30);

@@ -29,7 +29,7 @@ fn stand_still(fixture: &Fixture) {
 /// beyond it; the first caller detects the standstill, and it is counted once.
 #[test]
 fn a_standstill_is_counted_once_by_whoever_runs_first() {
-    let standstills = Standstills::new(Duration::from_secs(2), Duration::from_millis(400));
+    let standstills = Standstills::new(Duration::from_secs(2), Duration::from_millis(200));
     standstills.look(HOUR_MS);
     assert_eq!(standstills.count(), 0, "nobody has ticked yet");
     for now_ms in [3_200, 3_400, 5_599, 7_799] {

@@ -69,6 +69,9 @@ pub(crate) fn run_until_stopped(
     let host = Host::new(config, &clients, tls.clone())?;
     let of_cluster = AgentConfig { clusters, tls, timing: config.timing, net: World::real().net };
     let agent = Agent::start(of_cluster).context("cannot start a thread")?;
+    // A node's faster timer would raise the CPU time of an idle agent by more than a third, and no
+    // load balancer gives up on an agent.
+    clients.options.pause_tick = Duration::from_secs(1);
     clients.options.runtime = agent.runtime().filter(|_| clients.options.threads == 1);
     let admin = AdminPort {
         listeners: (admin.sockets, metrics),
