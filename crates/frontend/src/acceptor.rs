@@ -78,7 +78,7 @@ impl<B: Backend> ClientAcceptor<B> {
             // If the address cannot be suspended, connections are accepted and closed.
             let suspended = !self.takes_clients() && self.listener.suspend();
             while suspended && !self.takes_clients() {
-                tokio::time::sleep(ACCEPTING_POLL).await;
+                tokio::time::sleep(SUSPENDED_POLL).await;
             }
             if let Err(error) = self.listener.listen(self.shared.options.backlog) {
                 tracing::error!(%error, "cannot listen for clients again; retrying");
@@ -199,3 +199,6 @@ const TOO_MANY_RESP: &[u8] = b"-CLUSTERDOWN too many open connections\r\n";
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often the backend is asked whether it takes clients while no client connects.
 const ACCEPTING_POLL: Duration = Duration::from_millis(500);
+/// The same while the port is closed. It is short, because the node may already report that it is
+/// ready.
+const SUSPENDED_POLL: Duration = Duration::from_millis(10);
