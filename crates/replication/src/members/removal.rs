@@ -116,6 +116,13 @@ mod tests {
     }
 
     #[test]
+    fn a_voter_with_a_disk_is_never_told_to_delete_its_files() {
+        let proof = pb::HelloReply { gave_you_up: true, ..Default::default() };
+        assert!(matches!(consequence(&proof, true, Duration::ZERO), Some(Fatal::Strayed(_))));
+        assert!(matches!(consequence(&proof, false, Duration::ZERO), Some(Fatal::GivenUp(_))));
+    }
+
+    #[test]
     fn what_proves_a_removal() {
         let reply = |cluster, membership, knows_you| pb::HelloReply {
             cluster,

@@ -94,7 +94,10 @@ impl DataDir {
     /// If the files cannot be put aside.
     pub fn discard(&self) -> Result<Option<PathBuf>, DataDirError> {
         let aside = self.put_aside()?;
-        let is_alone = std::fs::read_dir(&aside).is_ok_and(|names| names.count() == 2);
+        let names: io::Result<Vec<_>> = std::fs::read_dir(&aside).and_then(Iterator::collect);
+        let is_replica =
+            |it: &&std::fs::DirEntry| it.file_name().to_string_lossy().starts_with(REPLICA_PREFIX);
+        let is_alone = names.is_ok_and(|names| names.iter().filter(is_replica).count() == 1);
         let is_deleted = is_alone && std::fs::remove_dir_all(&aside).is_ok();
         Ok((!is_deleted).then_some(aside))
     }
