@@ -87,14 +87,17 @@ impl Lookout {
         self.update_nodes(outside);
     }
 
-    /// Takes a new report, which the leader gets at once. The first one goes to all nodes.
+    /// Takes a new report, which the leader gets at once unless it is slow. The first one goes to
+    /// all nodes.
     pub(super) fn report(&mut self, report: String, outside: &mut Outside) {
         if self.report.is_empty() && !report.is_empty() {
             outside.nodes.doubt();
         }
         self.report = report;
         let key = self.relay.or(outside.nodes.leader_node().map(|leader| leader.key));
-        key.and_then(|key| outside.nodes.get(key)).into_iter().for_each(|it| it.is_doubted = true);
+        key.and_then(|key| outside.nodes.get(key))
+            .into_iter()
+            .for_each(|it| it.lacks_report = true);
     }
 
     /// All members by name, and the given addresses that belong to no member.

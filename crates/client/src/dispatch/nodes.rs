@@ -9,7 +9,7 @@ use transport::peer::leader::Leader;
 use transport::peer::member::{Member, Peer, ReplicaId};
 use transport::peer::version::Versions;
 
-use super::backoff::{Backoff, PAUSE_MAX_OF_OLD_SHARDS, PAUSE_MAX_OF_SHARDS, Pauses};
+use super::backoff::{Backoff, PAUSE_MAX, PAUSE_MAX_OF_OLD_SHARDS, PAUSE_MAX_OF_SHARDS, Pauses};
 use super::health::NodeHealth;
 
 /// An address, and the node that must answer there, if it is known.
@@ -53,6 +53,8 @@ pub(super) struct Node {
     pub(super) has_failed: bool,
     /// Whether something has happened since then that the node may know more about.
     pub(super) is_doubted: bool,
+    /// Whether the node should get a report that is newer than that poll.
+    pub(super) lacks_report: bool,
     /// The id and the newest peer protocol of the last reply; 0 for a protocol before 5.
     pub(super) speaks: Option<(ReplicaId, u32)>,
 }
@@ -210,6 +212,12 @@ impl Nodes {
         late.min(self.pauses(node, false).longest)
     }
 
+    /// The additional time that a request waits before a slow node is polled or asked to relay it.
+    /// Under overload, both cost the cluster more than the request does.
+    pub(super) fn grace(&self, node: &Node) -> Duration {
+        (4 * self.slowness(node)).min(PAUSE_MAX)
+    }
+
     /// When `node` may get a request; `None`: not before a poll has changed its record.
     pub(super) fn due(&self, node: &Node, is_idle: bool, now: Instant) -> Option<Instant> {
         let due = || node.backoff.due(self.pauses(node, is_idle)).unwrap_or(now);
@@ -243,15 +251,19 @@ impl Nodes {
         let unreached_since = leader.unreached_since.filter(|_| !leader.is_untried);
         let lost_since = blocked_since.into_iter().chain(unreached_since).min();
         let relay = lost_since.and_then(|since| {
-            let follows = |said: &Said| {
-                (said.health, said.term) == (NodeHealth::Follows, self.term)
-                    && since + patience <= said.asked_at
+            let follows = |node: &Node| {
+                let grace =
+                    if Some(node.key) == in_use { Duration::ZERO } else { self.grace(node) };
+                node.said.as_ref().is_some_and(|said| {
+                    (said.health, said.term) == (NodeHealth::Follows, self.term)
+                        && since + patience + grace <= said.asked_at
+                })
             };
             let relays =
                 |node: &Node| node.speaks.is_some_and(|(_, protocol)| Versions::RELAYS <= protocol);
-            let able = self.replicas().filter(|(node, _)| {
-                node.key != leader.key && relays(node) && node.said.as_ref().is_some_and(follows)
-            });
+            let able = self
+                .replicas()
+                .filter(|(node, _)| node.key != leader.key && relays(node) && follows(node));
             let able = able.filter(|(it, _)| it.blocked_since.is_none() || Some(it.key) == in_use);
             able.min_by_key(|(node, _)| (Some(node.key) != in_use, self.due(node, false, now)))
         });

@@ -9,8 +9,9 @@
 //! a second, or after three times its last poll if that is longer. The poll goes on, because giving
 //! it up costs a handshake. It fails after the operation budget, or after
 //! [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call) if it needs a new
-//! connection. While all nodes are silent, one follower keeps to the budget: the agent may be cut
-//! off behind a proxy that accepts connections, and needs only one node to serve again.
+//! connection or some node is overloaded. While all nodes are silent, one follower keeps to the
+//! budget: the agent may be cut off behind a proxy that accepts connections, and needs only one node
+//! to serve again.
 
 use std::time::Duration;
 
@@ -57,19 +58,22 @@ impl Lookout {
         }
     }
 
-    /// Marks a node as silent when its poll is late. A node whose streams have carried a message
-    /// during the poll is marked only if the write of `waiting_since` is late too.
+    /// Marks a node as silent when its poll is late. A node that has the open stream for writes, or
+    /// whose streams have carried a message during the poll, is marked only if the write of
+    /// `waiting_since` is late too. A stream breaks by itself when its keep-alives end.
     pub(in crate::dispatch) fn note_silence(
         &mut self,
         waiting_since: Option<Instant>,
         outside: &mut Outside,
     ) {
+        let writes_to = outside.writes_to();
         let Outside { now, nodes, timers, .. } = outside;
         let mut is_news = false;
         for node in nodes.all.iter_mut().filter(|node| node.is_asked && node.may_fall_silent()) {
-            let is_heard = node.asked_at < node.heard_at;
+            let takes_writes = writes_to == Some(node.key) && node.said.is_some();
+            let is_heard = takes_writes || node.asked_at < node.heard_at;
             let since = if is_heard {
-                waiting_since.and(waiting_since.max(node.heard_at))
+                waiting_since.and(waiting_since.max(node.heard_at).max(node.asked_at))
             } else {
                 node.asked_at
             };
@@ -107,18 +111,20 @@ impl Lookout {
             && self.health.borrow().led_since.is_some()
             && nodes.leader_node().is_some_and(|leader| leader.key != node.key);
         let every = if self.has_few_nodes { ASK_FEW_EVERY } else { ASK_EVERY };
-        let slowness = nodes.slowness(node);
+        let late_after = LATE_AFTER + nodes.grace(node);
         let due = match (self.outage_since, waiting_since) {
             _ if !node.is_doubted && (is_needless || is_queued && !is_busy) => asked_at + every,
             (Some(since), _) => pauses.after(asked_at, since.max(self.news_at)),
             (None, _) if node.is_doubted => asked_at + PAUSE_MIN,
-            (None, Some(since)) => pauses.after(asked_at, since).max(since + LATE_AFTER + slowness),
+            (None, Some(since)) => pauses.after(asked_at, since).max(since + late_after),
             (None, None) => asked_at + every,
         };
+        let report_at = asked_at + (REPORT_SPACING * node.took).clamp(PAUSE_MIN, every);
+        let due = if node.lacks_report { due.min(report_at) } else { due };
         let rested_at = if is_silent {
             node.backoff.due(pauses)
         } else {
-            Some(asked_at + node.took + slowness)
+            Some(asked_at + node.took + nodes.slowness(node))
         };
         Some(rested_at.map_or(due, |at| at.max(due)))
     }
@@ -143,16 +149,19 @@ impl Lookout {
             ..Default::default()
         };
         let is_hurried = nodes.hurried(identity.id) == Some(key);
+        let is_overloaded = nodes.all.iter().any(|it| !it.has_failed && timing.call() <= it.took);
         let Some(node) = nodes.get(key) else { return };
         let has_hung = timing.call() <= node.took;
         let longest = if is_hurried && has_hung { timing.budget } else { timing.overloaded_call() };
         let least = if is_busy { Duration::ZERO } else { timing.budget / 2 };
         node.patience = (3 * node.took).clamp(least, longest).max(timing.call());
-        let limits = [timing.budget, longest].map(|limit| limit.max(node.patience));
+        let if_open = if is_overloaded && !is_hurried { longest } else { timing.budget };
+        let limits = [if_open, longest].map(|limit| limit.max(node.patience));
         if node.may_fall_silent() {
             timers.wake_at(*now + node.patience);
         }
-        (node.asked_at, node.is_asked, node.is_doubted) = (Some(*now), true, false);
+        (node.asked_at, node.is_asked) = (Some(*now), true);
+        (node.is_doubted, node.lacks_report) = (false, false);
         let (contact, request) = (node.contact.clone(), Box::new(request));
         let confirms = self.has_stranger_at(&contact);
         actions.push_back(Action::Poll { contact, request, limits, confirms });
@@ -170,6 +179,9 @@ fn waits_for_admission(outside: &Outside) -> bool {
         .is_some_and(|since| leader.is_untried || Some(since) <= led_at)
 }
 
+/// A report waits this many times as long as the last poll took, and at most for the regular poll.
+/// So reports come every second while the node replies within 50 ms.
+const REPORT_SPACING: u32 = 20;
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// Only a lone node can name the nodes that join it. And the verdict depends on an agent that misses
 /// most members, so its report must be current.

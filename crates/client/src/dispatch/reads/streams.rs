@@ -54,10 +54,10 @@ impl Stream {
             let is_wasted = Canary::HandshakesWasted.is_planted() && self.asked.is_empty();
             return is_wasted.then_some(self.used_at);
         }
-        if self.asked.iter().any(|it| it.number.is_some()) || self.asked.is_empty() && is_last() {
+        let fills_link = self.asked.iter().any(|it| it.shares_until.is_none());
+        if self.asked.iter().any(|it| it.number.is_some()) || !fills_link && is_last() {
             return None;
         }
-        let fills_link = self.asked.iter().any(|it| it.shares_until.is_none());
         Some(if fills_link { self.used_at } else { self.used_at + IDLE_MAX })
     }
 }

@@ -179,7 +179,7 @@ async fn streams_that_open_slowly_outlive_their_requests() {
         std::mem::take(&mut script.asked).iter().rev().for_each(|it| script.find(it.0, true));
         assert!(get.now_or_never().unwrap().is_ok());
     }
-    assert_eq!(script.opened_for_reads, [1, 2, 3], "one stream to each node");
+    assert_eq!(script.opened_for_reads, [1, 2], "one stream to each node that was asked");
 }
 
 #[tokio::test(start_paused = true)]

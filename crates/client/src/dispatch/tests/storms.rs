@@ -86,3 +86,77 @@ async fn a_leader_that_is_elected_again_serves_reads() {
     let _get = script.get();
     assert_eq!(script.opened_for_reads, [1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn late_polls_do_not_replace_an_open_stream_for_writes() {
+    let mut script = Script::agent();
+    let streams = script.streams.clone();
+    for delay in [1500, 5000] {
+        script.set_state(1, Node::Slow(ms(delay)));
+        script.pass(ms(20_000)).await;
+        assert_eq!(script.streams, streams, "polls take {delay} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn polls_keep_their_connections_while_the_overload_grows() {
+    let mut script = Script::agent();
+    script.connections.clear();
+    for delay in [400, 3000] {
+        [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Slow(ms(delay))));
+        script.pass(ms(12_000)).await;
+    }
+    assert_eq!(script.connections, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_as_slow_as_the_nodes_causes_no_polls() {
+    let mut script = Script::agent();
+    [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Slow(ms(400))));
+    script.pass(ms(6000)).await;
+    script.polls.clear();
+    let _set = script.set();
+    for (time, polls) in [(850, 0), (100, 3)] {
+        script.pass(ms(time)).await;
+        assert_eq!(script.polls.len(), polls);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_follower_is_not_the_first_choice_for_a_detour() {
+    let mut script = Script::agent();
+    script.set_state(1, Node::Dropped);
+    let _set = script.set();
+    script.pass(ms(800)).await;
+    let (now, nodes) = (script.now, &mut script.dispatcher.outside.nodes);
+    let slow = nodes.route(None, ms(300), now).unwrap().1.key;
+    nodes.get(slow).unwrap().took = ms(400);
+    let via = |in_use| nodes.route(in_use, ms(300), now).unwrap().0.via.unwrap().id;
+    assert_eq!([via(None), via(Some(slow))], [3, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_leader_gets_fewer_reports() {
+    for (delay, want) in [(40, 19..=21), (400, 4..=5)] {
+        let mut script = Script::agent();
+        script.set_state(1, Node::Slow(ms(delay)));
+        script.polls.clear();
+        for number in 0..20 {
+            script.tell(Event::Report(number.to_string()));
+            script.pass(ms(1000)).await;
+        }
+        let polls = script.polls.iter().filter(|it| it.1 == 1).count();
+        assert!(want.contains(&polls), "{polls} polls of {delay} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_stream_for_reads_outlasts_a_late_reply() {
+    let mut script = Script::agent();
+    let _get = script.get();
+    script.pass(ms(3000)).await;
+    std::mem::take(&mut script.asked).iter().for_each(|it| script.find(it.0, true));
+    script.connections.clear();
+    let _get = script.get();
+    assert_eq!((script.connections.len(), script.asked.len()), (0, 1));
+}

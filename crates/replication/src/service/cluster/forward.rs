@@ -123,7 +123,9 @@ impl ClusterService {
         }
         let channels = self.reporter.outside();
         let dial = channels.dial_to(&leader.member);
-        let connection = Connection::open(dial, &metadata, channels.patience).await?;
+        // This handshake waits among those of the agents, and must not be wasted either.
+        let connection =
+            Connection::open(dial, &metadata, channels.timing.overloaded_call()).await?;
         let is_old = versions(&connection.metadata).is_none_or(|it| it.max < Versions::RELAYS);
         if is_restricted && is_old {
             return Err(Status::failed_precondition("the leader is too old for a relayed agent"));
