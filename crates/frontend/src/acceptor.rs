@@ -1,7 +1,6 @@
 //! Accepts clients and spreads them over the I/O threads.
 
 use std::io;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -95,28 +94,23 @@ impl<B: Backend> ClientAcceptor<B> {
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let standstills = &self.shared.standstills;
         let mut past = standstills.count();
-        let more_than = |past| async move {
-            let count = standstills.more_than(past).await;
-            // A runtime that stood still among other tasks has yet to learn of the waiting clients.
-            tokio::task::yield_now().await;
-            count
-        };
-        let mut more = pin!(more_than(past));
         loop {
             if !self.shared.options.maxconns_fast && self.shared.is_full() {
                 self.wait_for_room().await;
             }
+            let roused = standstills.roused.notified();
+            let count = standstills.count();
+            // Waiting clients may have come before the standstill ended. All later ones are new.
+            if past != count && !self.listener.has_waiting_client() {
+                past = count;
+            }
             tokio::select! {
-                // Waiting clients are accepted first: they may have come before a standstill ended.
                 biased;
                 accepted = incoming.accept() => match accepted {
                     Ok(stream) => self.place(stream, past),
                     Err(error) => pause_after(&error).await,
                 },
-                count = &mut more => {
-                    past = count;
-                    more.set(more_than(past));
-                }
+                () = roused => {}
                 _ = poll.tick(), if !self.backend.is_agent() => {}
             }
             if !self.takes_clients() && self.listener.can_suspend() {

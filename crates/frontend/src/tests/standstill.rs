@@ -1,16 +1,18 @@
 //! Requests that waited while the process stood still change nothing.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
-use tokio::net::UnixStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use super::{Fixture, expect};
 use crate::clock::boot_ms;
 use crate::connection::serve;
-use crate::listener::Address;
+use crate::listener::{Address, Listener};
 use crate::registry::SocketRecord;
+use crate::server::Server;
 use crate::standstill::Standstills;
 use crate::state::IoThreadState;
 
@@ -68,6 +70,30 @@ async fn writes_that_waited_are_refused_and_reads_are_not() {
 
     client.write_all(b"set k 0 0 5\r\nnewer\r\nget k\r\n").await.unwrap();
     expect(&mut client, "STORED\r\nVALUE k 0 5\r\nnewer\r\nEND\r\n").await;
+}
+
+/// Method: two clients connect before the standstill ends, and a third right after their replies.
+#[tokio::test]
+async fn a_client_that_connects_after_a_standstill_is_served_at_once() {
+    let fixture = Fixture::new();
+    let listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let Address::Tcp(address) = *listener.address() else { panic!("not a TCP listener") };
+    let server = Server(Arc::clone(&fixture.shared));
+    let _serving = server.open(vec![listener], fixture.node.clone()).unwrap();
+    fixture.settle().await;
+    // The connect blocks, so that the acceptor does not run before the standstill.
+    let send = || {
+        let mut client = std::net::TcpStream::connect(address).unwrap();
+        std::io::Write::write_all(&mut client, b"set k 0 0 1\r\n1\r\n").unwrap();
+        client.set_nonblocking(true).unwrap();
+        TcpStream::from_std(client).unwrap()
+    };
+    let mut old = [send(), send()];
+    stand_still(&fixture);
+    for client in &mut old {
+        expect(client, REFUSED).await;
+    }
+    expect(&mut send(), "STORED\r\n").await;
 }
 
 /// Method: two reads that need the cluster wait through a standstill, and one client hangs up.
