@@ -75,14 +75,23 @@ impl<B: Backend> ClientAcceptor<B> {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
             // If the address cannot be suspended, connections are accepted and closed.
-            let suspended = !self.takes_clients() && self.listener.suspend();
-            while suspended && !self.takes_clients() {
+            if !self.takes_clients() && self.listener.suspend() {
+                self.shared.suspended_ports.send_modify(|count| *count += 1);
+                self.reopen().await;
+                self.shared.suspended_ports.send_modify(|count| *count -= 1);
+            }
+        }
+    }
+
+    /// Opens the suspended address as soon as the node takes clients again.
+    async fn reopen(&self) {
+        loop {
+            while !self.takes_clients() {
                 tokio::time::sleep(SUSPENDED_POLL).await;
             }
-            if let Err(error) = self.listener.listen(self.shared.options.backlog) {
-                tracing::error!(%error, "cannot listen for clients again; retrying");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
+            let Err(error) = self.listener.listen(self.shared.options.backlog) else { return };
+            tracing::error!(%error, "cannot listen for clients again; retrying");
+            tokio::time::sleep(ACCEPT_PAUSE).await;
         }
     }
 
@@ -193,6 +202,5 @@ const TOO_MANY_RESP: &[u8] = b"-CLUSTERDOWN too many open connections\r\n";
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often the backend is asked whether it takes clients while no client connects.
 const ACCEPTING_POLL: Duration = Duration::from_millis(500);
-/// The same while the port is closed. It is short, because the node may already report that it is
-/// ready.
+/// The same while the port is closed. It is short, because the node could already serve.
 const SUSPENDED_POLL: Duration = Duration::from_millis(10);

@@ -53,6 +53,12 @@ impl Server {
         self.0.operator_socket.get()
     }
 
+    /// Waits until the ports that were closed during an outage accept connections again.
+    pub async fn ports_reopened(&self) {
+        // This cannot fail, because `self` holds the sender.
+        let _ = self.0.suspended_ports.subscribe().wait_for(|count| *count == 0).await;
+    }
+
     /// Opens `listeners` and serves clients. To be called once, when the node can answer.
     ///
     /// Accepting happens in the caller's runtime; connections are served on

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::audit::Audit;
 use crate::budget::{Account, Budget};
@@ -77,6 +77,8 @@ pub(crate) struct ServerState {
     pub(crate) room: Notify,
     /// Number of listeners that accept no client because there are too many connections.
     pub(crate) acceptors_waiting: AtomicUsize,
+    /// Number of listeners that refuse connections because the node takes no clients.
+    pub(crate) suspended_ports: watch::Sender<usize>,
     /// Bytes that connections hold in buffers.
     pub(crate) budget: Arc<Budget>,
     pub(crate) started: Instant,
@@ -116,6 +118,7 @@ impl ServerState {
             admissions: Mutex::default(),
             room: Notify::new(),
             acceptors_waiting: AtomicUsize::new(0),
+            suspended_ports: watch::Sender::new(0),
             started: Instant::now(),
             registry: Arc::default(),
             audit: Audit::default(),

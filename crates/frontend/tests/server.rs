@@ -175,6 +175,23 @@ fn a_node_that_takes_no_clients_refuses_them_and_keeps_those_it_has() -> anyhow:
     Ok(())
 }
 
+/// Method: the runtime has one thread, so the port cannot reopen unless the test waits for it.
+#[tokio::test]
+async fn a_port_accepts_once_it_is_reported_as_reopened() -> anyhow::Result<()> {
+    let listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    let Address::Tcp(address) = *listener.address() else { anyhow::bail!("not TCP") };
+    let node = OneNode::default();
+    let server = frontend::Server::new(FrontendConfig { threads: 1, ..FrontendConfig::default() });
+    let _serving = server.clone().open(vec![listener], node.clone())?;
+    node.set_accepting(false);
+    let refused = async { while tokio::net::TcpStream::connect(address).await.is_ok() {} };
+    tokio::time::timeout(DEADLINE, refused).await?;
+    node.set_accepting(true);
+    tokio::time::timeout(DEADLINE, server.ports_reopened()).await?;
+    TcpStream::connect(address)?;
+    Ok(())
+}
+
 #[test]
 fn shutdown_answers_what_was_asked_closes_the_rest_and_ends() -> anyhow::Result<()> {
     let mut server = Server::start(FrontendConfig { threads: 2, ..FrontendConfig::default() })?;

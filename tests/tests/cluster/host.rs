@@ -110,7 +110,6 @@ fn a_node_whose_monotonic_clock_has_jumped_leads_again() -> Result<()> {
     fleet.signal(0, Signal::SIGCONT)?;
     fleet.wait_members(&fleet.all(), SOON)?;
     wait_for("n1 to lead again", SOON, lead)?;
-    wait_for("n1 to accept clients", SOON, || Ok(TextClient::connect(fleet.client_port(0))?))?;
     fleet.expect(&fleet.all(), b"alice")?;
     fleet.finish()
 }
@@ -137,7 +136,6 @@ fn a_leader_whose_monotonic_clock_jumps_expires_nothing() -> Result<()> {
     fleet.wait_log(0, "NO QUORUM")?;
     (1..3).try_for_each(|node| fleet.signal(node, Signal::SIGCONT))?;
     fleet.wait_members(&fleet.all(), SOON)?;
-    wait_for("n1 to accept clients", SOON, || Ok(TextClient::connect(fleet.client_port(0))?))?;
     fleet.expect(&fleet.all(), b"alice")?;
     fleet.finish()
 }

@@ -62,7 +62,6 @@ fn the_voters_outlast_a_pause_of_the_one_that_stays() -> Result<()> {
     fleet.signal(stays, Signal::SIGCONT)?;
     stopping.into_iter().try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))?;
     fleet.wait_ready(stays, AT_ONCE)?;
-    wait_every(LOOK_EVERY, "the client port to reopen", AT_ONCE, || fleet.client(stays))?;
     fleet.expect(&[stays], b"alice")?;
     fleet.finish()
 }

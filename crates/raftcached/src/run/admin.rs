@@ -44,7 +44,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::Sleep;
+use tokio::time::{Sleep, timeout};
 
 use crate::run::ending;
 use crate::run::metrics::{self, Metrics};
@@ -135,7 +135,7 @@ async fn console() -> Response {
 async fn readyz<R: Role>(State(admin): State<Admin<R>>, uri: Uri) -> Response {
     let writes = !uri.query().is_some_and(|query| query.split('&').any(|it| it == EXCLUDE_WRITE));
     let why_not = match admin.phase.now() {
-        Phase::OPEN => match admin.role.outage(writes).await {
+        Phase::OPEN => match outage(&admin, writes).await {
             None => match admin.obstacle.borrow().clone() {
                 None => return "ready\n".into_response(),
                 Some(why) => why,
@@ -149,6 +149,15 @@ async fn readyz<R: Role>(State(admin): State<Admin<R>>, uri: Uri) -> Response {
         },
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why_not}\n")).into_response()
+}
+
+/// As [`Role::outage`], and also covers the moment after an outage in which the port is still closed.
+async fn outage<R: Role>(admin: &Admin<R>, writes: bool) -> Option<&'static str> {
+    if let Some(why) = admin.role.outage(writes).await {
+        return Some(why);
+    }
+    let reopened = timeout(READY_WITHIN, admin.clients.ports_reopened()).await;
+    reopened.err().map(|_| "the client port is closed")
 }
 
 async fn status<R: Role>(State(admin): State<Admin<R>>) -> Response {
@@ -334,6 +343,8 @@ pub(crate) const FORCE: &str = "force=true";
 pub(crate) const STRICT: &str = "strict=true";
 /// The limit of a request body in bytes, far above any valid request.
 const BODY_LEN_MAX: usize = 16 * 1024;
+/// The timeout for reaching the cluster, shorter than the timeout of a health check.
+const READY_WITHIN: Duration = Duration::from_secs(1);
 const CONNECTIONS_MAX: usize = 256;
 /// The longest request saves a few GiB to a slow disk.
 const CONNECTION_LIFE: Duration = Duration::from_secs(120);

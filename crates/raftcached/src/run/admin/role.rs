@@ -7,9 +7,9 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use engine::{Backend as _, Unavailable};
 use replication::{Agent, Explanation, MemberError, NoStatus, Node, NotReady};
-use tokio::time::{Duration, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use super::{Admin, FORCE, STRICT, history, members, move_leader, referral};
+use super::{Admin, FORCE, READY_WITHIN, STRICT, history, members, move_leader, referral};
 use crate::run::metrics::Cache;
 
 /// A node, or an endpoint without a copy of the items.
@@ -157,6 +157,3 @@ impl Role for Agent {
         }
     }
 }
-
-/// The timeout for reaching the cluster, shorter than the timeout of a health check.
-const READY_WITHIN: Duration = Duration::from_secs(1);
