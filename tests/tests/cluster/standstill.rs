@@ -64,9 +64,7 @@ fn pause_briefly(
     let mut waiting = TextClient::connect(port)?;
     let gone = TcpStream::connect(("127.0.0.1", port))?;
     waiting.set("first", 0, 0, b"here")?;
-    tell(Signal::SIGSTOP)?;
-    wait_for("all threads to stop", SERVES_WITHIN, || threads_have_stopped(pid))?;
-    let stopped = Instant::now();
+    let stopped = stop(pid, &mut tell)?;
     waiting.send(b"set waiting 0 0 1\r\n1\r\n")?;
     let mut elsewhere = TextClient::connect(other)?;
     let mut clients = [("gone", gone), ("late", TcpStream::connect(("127.0.0.1", port))?)];
@@ -76,10 +74,7 @@ fn pause_briefly(
         client.shutdown(Shutdown::Write)?;
         elsewhere.set(key, 0, 0, b"new")?;
     }
-    while stopped.elapsed() < time {
-        pause();
-    }
-    tell(Signal::SIGCONT)?;
+    resume_at(stopped + time, tell)?;
 
     let reply = waiting.line()?;
     ensure!(reply == "STORED", "the client that waits: {reply:?}");
@@ -108,9 +103,7 @@ fn stand_still(
         Ok(client)
     };
     let (mut waiting, mut gone, mut silent) = (connect()?, connect()?, connect()?);
-    tell(Signal::SIGSTOP)?;
-    wait_for("all threads to stop", SERVES_WITHIN, || threads_have_stopped(pid))?;
-    let stopped = Instant::now();
+    let stopped = stop(pid, &mut tell)?;
     waiting.send(b"set waiting 0 0 3\r\nold\r\n")?;
     gone.send(b"set gone 0 0 3\r\nold\r\n")?;
     drop(gone);
@@ -122,10 +115,7 @@ fn stand_still(
         // A new leader may have to be elected first.
         wait_for("a write elsewhere", SERVES_WITHIN, || Ok(elsewhere.set(key, 0, 0, b"new")?))?;
     }
-    while stopped.elapsed() < STANDSTILL {
-        pause();
-    }
-    tell(Signal::SIGCONT)?;
+    resume_at(stopped + STANDSTILL, tell)?;
 
     let reply = waiting.line()?;
     ensure!(reply == REFUSED, "the client that waits: {reply:?}");
@@ -143,6 +133,20 @@ fn stand_still(
         }
     }
     Ok(())
+}
+
+/// Suspends a process, and returns the time at which it has stopped.
+fn stop(pid: u32, tell: impl FnOnce(Signal) -> Result<()>) -> Result<Instant> {
+    tell(Signal::SIGSTOP)?;
+    wait_for("all threads to stop", SERVES_WITHIN, || threads_have_stopped(pid))?;
+    Ok(Instant::now())
+}
+
+fn resume_at(time: Instant, tell: impl FnOnce(Signal) -> Result<()>) -> Result<()> {
+    while Instant::now() < time {
+        pause();
+    }
+    tell(Signal::SIGCONT)
 }
 
 /// The signal stops one thread, which then stops the others.
