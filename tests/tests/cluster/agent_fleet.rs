@@ -152,16 +152,18 @@ fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
 
 /// Method: two of three nodes are killed for `SECONDS`, and come back with their disks; the second
 /// time in one of two shards. Each agent's client retries after two seconds, and after one
-/// once the nodes restart. The figures count all connections of this machine.
+/// once the nodes restart. The figures count all connections of this machine. The fleet has 500
+/// agents, or as many as the nodes' share of the cores admits.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
     let _alone = alone();
-    let (size, outage) = (count("AGENTS", 500, 20), Duration::from_secs(count("SECONDS", 30, 1)));
+    let outage = Duration::from_secs(count("SECONDS", 30, 1));
     let tools = Fleet::new(1)?;
     let secrets = tools.dir().join("secrets").display().to_string();
     tools.run(&format!("secret --dir {secrets}"))?.check(0, "")?;
     for shard_count in 1..=2 {
+        let size = count("AGENTS", admitted_agents(3 * shard_count)?.min(500), 20);
         let start = |_| {
             let (data, args) =
                 (Some(Durability::Os), format!("--secret-file {secrets}/node.secret"));
@@ -254,6 +256,11 @@ fn idle_agents_with_tls_hold_up_no_drain() -> Result<()> {
     cluster.finish()
 }
 
+/// The limit of docs/planning.md for nodes that share this machine's cores.
+fn admitted_agents(node_count: u64) -> Result<u64> {
+    Ok(AGENTS_PER_CORE * u64::try_from(thread::available_parallelism()?.get())? / node_count)
+}
+
 /// Starts one agent of a fleet, and waits until it serves.
 fn join_fleet(peers: &str, dir: &Path, secrets: &str) -> Result<Agent> {
     let agent = Agent::start(peers, dir, &format!("--secret-file {secrets}/agent.secret"))?;
@@ -305,6 +312,7 @@ fn cpu_time(pid: u32) -> Result<Duration> {
 /// One each for reads, writes and reports.
 const SOCKETS_PER_AGENT: usize = 3;
 const SOCKETS_OF_NODES: usize = 40;
+const AGENTS_PER_CORE: u64 = 800;
 const CLICK_EVERY: Duration = Duration::from_secs(4);
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(30);
