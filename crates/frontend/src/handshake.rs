@@ -14,7 +14,7 @@ use rustls::server::Acceptor;
 use rustls::{CertificateError, HandshakeKind};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -87,30 +87,32 @@ async fn accept(
 }
 
 /// Limits the signatures that one I/O thread makes between two polls of its sockets.
-#[derive(Debug)]
+///
+/// Turns are given out in rows. A row ends before the next begins, because the runtime resumes tasks
+/// in an order of its own, in which later turns could overtake an earlier one again and again.
+#[derive(Debug, Default)]
 pub(crate) struct SigningTurns {
-    free: Semaphore,
+    row: Mutex<Row>,
     /// Holds the waiting handshakes, because a semaphore would wake the oldest first.
-    freed: Notify,
+    row_ended: Notify,
     /// The time that all signatures so far have taken.
     spent: Mutex<Duration>,
 }
 
-impl SigningTurns {
-    pub(crate) fn new() -> Self {
-        Self {
-            free: Semaphore::new(SIGNATURES_IN_A_ROW_MAX),
-            freed: Notify::new(),
-            spent: Mutex::default(),
-        }
-    }
+/// The number of turns in the current row.
+#[derive(Debug, Default)]
+struct Row {
+    taken: usize,
+    ended: usize,
+}
 
+impl SigningTurns {
     /// Returns when the caller may sign, which it must do before it awaits anything else.
     async fn wait(&self) {
         let _turn = loop {
-            match self.free.try_acquire() {
-                Ok(permit) => break (permit, WakeNewest(&self.freed)),
-                Err(_) => self.freed.notified().await,
+            match self.take() {
+                Some(turn) => break turn,
+                None => self.row_ended.notified().await,
             }
         };
         loop {
@@ -122,14 +124,27 @@ impl SigningTurns {
             }
         }
     }
+
+    fn take(&self) -> Option<Turn<'_>> {
+        let mut row = self.row.lock();
+        (row.taken < SIGNATURES_IN_A_ROW_MAX).then(|| {
+            row.taken += 1;
+            Turn(self)
+        })
+    }
 }
 
-/// Wakes the newest waiter when dropped, so that a cancelled handshake also passes its turn on.
-struct WakeNewest<'a>(&'a Notify);
+/// Ends when dropped, so that a cancelled handshake does not hold up the next row.
+struct Turn<'a>(&'a SigningTurns);
 
-impl Drop for WakeNewest<'_> {
+impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.0.notify_last();
+        let mut row = self.0.row.lock();
+        row.ended += 1;
+        if row.ended == row.taken {
+            *row = Row::default();
+            (0..SIGNATURES_IN_A_ROW_MAX).for_each(|_| self.0.row_ended.notify_last());
+        }
     }
 }
 
@@ -166,3 +181,32 @@ const SIGNATURES_IN_A_ROW_MAX: usize = 8;
 /// No further signature begins after this time, because each step of a request waits for the row. A
 /// signature takes about 0.1 ms with ECDSA, and 1 to 10 ms with RSA.
 const SIGNING_SLICE: Duration = Duration::from_millis(2);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    /// Method: all clients arrive at once, and a signature only adds its cost to the time spent.
+    #[tokio::test]
+    async fn after_the_first_row_the_newest_go_first_however_long_a_signature_takes() {
+        const ROW: usize = SIGNATURES_IN_A_ROW_MAX;
+        for cost in [100, 300, 700, 10_000].map(Duration::from_micros) {
+            let turns = Arc::new(SigningTurns::default());
+            let order = Arc::new(Mutex::new(Vec::new()));
+            let client = |number: usize| {
+                let (turns, order) = (Arc::clone(&turns), Arc::clone(&order));
+                async move {
+                    turns.wait().await;
+                    *turns.spent.lock() += cost;
+                    order.lock().push(number / ROW);
+                }
+            };
+            (0..4 * ROW).map(client).collect::<JoinSet<_>>().join_all().await;
+            assert_eq!(*order.lock(), [0, 3, 2, 1].map(|row| [row; ROW]).concat(), "{cost:?}");
+        }
+    }
+}

@@ -87,7 +87,7 @@ impl Server {
             inboxes.push(inbox);
             let context = IoThreadState::new(&shared, thread);
             let (backend, _done) = (backend.clone(), done.clone());
-            let turns = Arc::new(SigningTurns::new());
+            let turns = Arc::new(SigningTurns::default());
             IoThread { jobs, backend, context, turns, _done }.start()?;
         }
         drop(done);
