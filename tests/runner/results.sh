@@ -16,6 +16,15 @@ rows() { awk '!/^ *(#|$)/ { gsub(/ *\| */, "|"); print }' "$1"; }
 
 log_of() { echo "$logs/${1//:/-}.log"; }
 
+error_in() { sed -n -E '/(^|\.\.\. )Error: |^thread .* panicked/,$p' "$1"; }
+
+# Prints the seed and the error of a failed cluster test in one line. Of a long error it keeps the
+# end, which has the cause.
+failure_in() {
+    grep -ao -m 1 'SEED=[0-9]*' "$1" | tr '\n' ' '
+    error_in "$1" | sed -E '/^(test result: |failures:)/,$d' | tr -s '\n ' ' ' | tail -c 900
+}
+
 # judge_test NAME STATUS OUTPUT reports the result of one cluster test.
 judge_test() {
     local name=$1 status=$2 output=$3 listed text reason skip wrong=""
@@ -28,8 +37,8 @@ judge_test() {
     elif [ "$status" = 0 ]; then
         wrong="passes: remove it from tests/expected-failures.txt"
     elif [ -z "$listed" ]; then
-        wrong="exits with status $status"
-    elif [[ -n $text && $(sed -n -E '/(^|\.\.\. )Error: |^thread .* panicked/,$p' "$output") == *"$text"* ]]; then
+        wrong="exits with status $status: $(failure_in "$output")"
+    elif [[ -n $text && $(error_in "$output") == *"$text"* ]]; then
         echo "EXPECTED FAILURE: $name: $reason"
     else
         wrong="fails without the expected \"$text\""
@@ -93,8 +102,8 @@ summarize() {
             fi
         done < <(skips_in "$log")
         mapfile -t -O "${#notes[@]}" notes < <(sed -n "s/^EXPECTED FAILURE:/expected failure in $stage:/p" "$log")
-        # A random seed cannot be replayed if only the end of the output is kept.
-        mapfile -t -O "${#notes[@]}" notes < <([ "$failed" = 0 ] || grep -aE '^(VIOLATION|porcupine:) ' "$log")
+        # CI may keep only the end of the output, and a random seed is needed for a replay.
+        mapfile -t -O "${#notes[@]}" notes < <([ "$failed" = 0 ] || grep -aE '^(VIOLATION|porcupine:|FAILED:) ' "$log")
         table+=("$(show_result "$stage" "$passed" "$failed" "$skipped" "$seconds")")
         total=($((total[0] + passed)) $((total[1] + failed)) $((total[2] + skipped)))
     done < "$1"

@@ -89,6 +89,12 @@ named_twice() {
     stage 'grep "has two rows" refusal'
 }
 
+# Runs a stage that passes if a failed run has the seed and the cause right before its last line.
+cause_at_the_end() {
+    cluster 'printf "%s\n" SEED=7 "Error: round 1" "Caused by:" "  lost"; false' '' > failure 2>&1
+    stage 'tail -n 2 failure > end && grep "SEED=7 Error: round 1 Caused by: lost" end'
+}
+
 expect "a second row cannot replace a stage" "1 0 0" named_twice
 expect "a stage without a summary is one check" "1 0 0" stage true
 expect "a failure is not retried" "0 1 0" stage '! mkdir once'
@@ -130,6 +136,7 @@ row='new::test | logged out | a reason'
 expect "a new file is a stage" "1 0 0" cluster "$end" ''
 expect "a test is skipped once" "0 0 1" cluster "echo SKIPPED: a; echo SKIPPED: b; $end" ''
 expect "a skip does not hide a failure" "0 1 0" cluster 'echo SKIPPED: a; false' ''
+expect "a run ends with the cause of a failure" "1 0 0" cause_at_the_end
 expect "an expected failure has not passed" "0 0 0" cluster 'echo Error: 9 logged out; false' "$row"
 expect "a listed test may not pass" "0 1 0" cluster true "$row"
 expect "a listed test may not fail differently" "0 1 0" cluster 'echo 0 logged out; echo Error: lost; false' "$row"
