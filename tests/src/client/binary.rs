@@ -181,6 +181,10 @@ impl BinaryClient {
     fn reply(&mut self, want: u8) -> Result<BinaryReply> {
         let mut header = [0; 24];
         self.stream.read_exact(&mut header)?;
+        // Like memcached, a full server refuses a connection in text, before it knows the protocol.
+        if TOO_MANY.as_bytes().starts_with(&header) {
+            return Err(ClientError::Refused(TOO_MANY.to_owned()));
+        }
         let [magic, opcode, k0, k1, extras_len, _, s0, s1, b0, b1, b2, b3, rest @ ..] = header;
         let [o0, o1, o2, o3, cas @ ..] = rest;
         let key_len = usize::from(u16::from_be_bytes([k0, k1]));
@@ -215,3 +219,4 @@ const OK: u16 = 0x00;
 const NOT_FOUND: u16 = 0x01;
 const EXISTS: u16 = 0x02;
 const NOT_STORED: u16 = 0x05;
+const TOO_MANY: &str = "ERROR Too many open connections";

@@ -238,7 +238,7 @@ fn exptime(ttl: Ttl) -> i32 {
 }
 
 /// The error texts that guarantee that a request never takes effect.
-const NOT_DONE: [&str; 7] = [
+const NOT_DONE: [&str; 8] = [
     "node is shutting down",
     "timed out, nothing was done",
     "no quorum",
@@ -246,6 +246,7 @@ const NOT_DONE: [&str; 7] = [
     "the leader is not reachable",
     "no space on the disks of a majority",
     "endpoint was suspended",
+    "Too many open connections",
 ];
 const OK: u16 = 0x00;
 const NOT_FOUND: u16 = 0x01;
