@@ -210,6 +210,12 @@ impl Peers {
         missed.into_iter().map(|(id, member)| (id, Member::clone(&member))).collect()
     }
 
+    /// Whether a replica other than `own` is a member or is missed. A [`RaftView`] cannot answer the
+    /// first half: it may have lost a member that is not yet missed here.
+    pub fn has_others(&self, own: ReplicaId) -> bool {
+        self.table.lock().records.iter().any(|(id, it)| *id != own && it.standing != Standing::None)
+    }
+
     /// Notes that these replicas are about to be removed.
     pub(super) fn note_removal(&self, ids: impl IntoIterator<Item = ReplicaId>, why: Removal) {
         ids.into_iter().for_each(|id| self.edit(id, |record| record.removal = Some(why)));

@@ -97,10 +97,9 @@ impl Node {
         };
         let replica = &self.members.replica;
         let voters = self.view().voters;
-        let had_peers = 1 < voters.len() || !replica.peers.missed().is_empty();
         if has_left {
             tracing::info!("left the cluster");
-        } else if !voters.contains(&identity.id) || !had_peers {
+        } else if !voters.contains(&identity.id) || !replica.peers.has_others(identity.id) {
             // A node that was always alone stops as silently as memcached.
         } else if voters.len() == 1 {
             let items = replica.reader.stats().items;

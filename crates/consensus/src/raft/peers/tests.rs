@@ -139,6 +139,18 @@ fn a_member_is_missed_from_its_leaving_until_its_name_is_back() {
 }
 
 #[test]
+fn a_replica_knows_of_others_before_and_after_they_leave() {
+    let peers = Peers::default();
+    let steps: [(&[_], _); 3] =
+        [(&[(1, "a")], false), (&[(1, "a"), (2, "b")], true), (&[(1, "a")], true)];
+    fail(&peers, 9);
+    for (now, want) in steps {
+        peers.read_members(&members(now));
+        assert_eq!(peers.has_others(1), want, "{now:?}");
+    }
+}
+
+#[test]
 fn the_last_reason_of_a_removal_reaches_the_others() {
     let (leader, follower) = (Peers::default(), Peers::default());
     leader.note_removal([1, 2], Removal::Silent);
