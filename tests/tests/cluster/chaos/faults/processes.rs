@@ -86,11 +86,13 @@ pub(super) fn remove(site: &mut Site<'_>) -> Result<()> {
     let words = format!("remove {} --timeout 8", site.ground.fleet.name(claim.node));
     let said = site.ground.fleet.member(via, &words)?;
     site.note(Some(claim.node), &format!("to be removed: {}", said.text.trim()));
-    if said.check(0, "removed").is_err() {
-        // The removal may still happen, or may have been refused because of another fault.
-        return Ok(());
+    if said.check(0, "removed").is_ok() {
+        site.ground.fleet.wait_exit(claim.node, ENDS_WITHIN)?;
+    } else {
+        // Another fault has interfered. The removal may still happen, and end the node at any time.
+        site.ground.fleet.kill(claim.node)?;
+        site.note(Some(claim.node), "killed");
     }
-    site.ground.fleet.wait_exit(claim.node, ENDS_WITHIN)?;
     site.last();
     site.ground.start(claim.node)?;
     site.note(Some(claim.node), "started");
