@@ -63,7 +63,7 @@ AFTERWARDS = {
 }
 
 # `tests/run --all` runs these commands' stages anyway.
-PLAIN_STAGES = re.compile(r"tests/quick|tests/run( \w[\w:]*)*")
+PLAIN_STAGES = re.compile(r"tests/quick|tests/run( \w[\w:-]*)*")
 SKIPPED = re.compile(r"SKIPPED: (.*)")
 # A reader has not set these variables.
 UNSET = ("CARGO_TARGET_DIR", "RAFTCACHED_BIN", "QUICK", "ONLY", "PYTHONPATH")
@@ -143,7 +143,7 @@ def check_stages() -> None:
     known |= {stage.partition(":")[0] for stage in known}
     missing = [f"shown.py: {stage}" for stage in Pages().take_listed() if stage not in known]
     for page, text in documents().items():
-        stages = "".join(re.findall(r"tests/run((?: \w[\w:]*)+)", text)).split()
+        stages = "".join(re.findall(r"tests/run((?: \w[\w:-]*)+)", text)).split()
         missing += [f"{page}: {stage}" for stage in stages if stage not in known]
         for script in re.findall(r"tests/quick|(?:tests/\w+|\.)/run\.sh", text):
             folder = (ROOT / "docs" / page).parent if script.startswith(".") else ROOT
