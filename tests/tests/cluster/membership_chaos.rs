@@ -45,6 +45,8 @@ struct Chaos<'a> {
     /// Nodes have data directories.
     disks: bool,
     members: BTreeSet<usize>,
+    /// The nodes that run without `--join`.
+    invited: BTreeSet<usize>,
     rng: Rng,
     /// How often each node has started empty. The count is part of its data directory's name.
     blanks: [usize; POOL],
@@ -69,6 +71,7 @@ fn changes_of_members_survive_kills_and_partitions() -> Result<()> {
             partitions: &partitions,
             disks,
             members,
+            invited: BTreeSet::new(),
             rng,
             blanks: [0; POOL],
         };
@@ -171,6 +174,8 @@ impl Chaos<'_> {
                 // A node that restarts empty asks to join, whatever the change has decided.
                 outcomes.push(outcomes.iter().flatten().copied().collect());
             }
+        } else if !self.disks && matches!(change, Change::Add { new } if new != victim) {
+            self.invite_if_displaced(victim, &outcomes)?;
         }
         self.settle(&outcomes, victim).with_context(|| format!("the tool said {}", said.text))?;
         self.give_up_newcomer(change, &outcomes, victim)?;
@@ -195,6 +200,7 @@ impl Chaos<'_> {
         }
         if let Change::Add { new } | Change::Replace { new, .. } = change {
             after.insert(new);
+            self.invited.insert(new);
             if let Some(blanks) = self.blanks.get_mut(new) {
                 *blanks += 1;
             }
@@ -255,7 +261,25 @@ impl Chaos<'_> {
         }
         let options = self.options(victim);
         let join = self.fleet.join(POOL);
+        self.invited.remove(&victim);
         self.fleet.start(victim, &format!("--bootstrap-expect 0 {join} {options}"))
+    }
+
+    /// A newcomer takes the vote of a diskless node that is cut off for 2 s. If that node has no
+    /// `--join`, the operator must add it again.
+    fn invite_if_displaced(&self, victim: usize, outcomes: &[BTreeSet<usize>]) -> Result<()> {
+        if !self.invited.contains(&victim) {
+            return Ok(());
+        }
+        let via = *self.members.iter().find(|node| **node != victim).context("another member")?;
+        let (name, peer) = (self.fleet.name(victim), self.fleet.peer(victim));
+        wait_for("the victim to be a member", SOON, || {
+            if self.fleet.members(via)?.contains(&victim) {
+                return self.agreed(outcomes, victim).map(drop);
+            }
+            let said = self.fleet.member(via, &format!("add {name} --peer {peer} --timeout 30"))?;
+            said.check(0, "OK: ")
+        })
     }
 
     /// The members according to a running node, other than `not`, that knows a leader.
@@ -272,19 +296,22 @@ impl Chaos<'_> {
 
     /// Waits until all members agree on a membership that is one of `outcomes`.
     fn settle(&mut self, outcomes: &[BTreeSet<usize>], victim: usize) -> Result<()> {
-        self.members = wait_for("done or not done", SOON, || {
-            let mut refused = String::new();
-            for outcome in outcomes {
-                let nodes: Vec<_> = outcome.iter().copied().collect();
-                match self.fleet.wait_members(&nodes, Duration::ZERO) {
-                    Ok(()) => return Ok(outcome.clone()),
-                    Err(why) => refused += &format!("\n{outcome:?}: {why:#}"),
-                }
-            }
-            anyhow::bail!("{} was the victim{refused}", self.fleet.name(victim))
-        })?;
+        self.members = wait_for("done or not done", SOON, || self.agreed(outcomes, victim))?;
         println!("the members are {:?}", self.members);
         Ok(())
+    }
+
+    /// The one of `outcomes` on which all its members agree now.
+    fn agreed(&self, outcomes: &[BTreeSet<usize>], victim: usize) -> Result<BTreeSet<usize>> {
+        let mut refused = String::new();
+        for outcome in outcomes {
+            let nodes: Vec<_> = outcome.iter().copied().collect();
+            match self.fleet.wait_members(&nodes, Duration::ZERO) {
+                Ok(()) => return Ok(outcome.clone()),
+                Err(why) => refused += &format!("\n{outcome:?}: {why:#}"),
+            }
+        }
+        anyhow::bail!("{} was the victim{refused}", self.fleet.name(victim))
     }
 
     /// Kills a newcomer that has not become a member, because it may still be asking to join.
