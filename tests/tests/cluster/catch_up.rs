@@ -97,7 +97,9 @@ fn check_new_leader(small_entries: usize) -> Result<()> {
     client.set("session", 0, 0, b"alice")?;
     let opened = bed.hosts.connections_opened(1)? - opened;
     println!("the new leader has opened {opened} connections");
-    ensure!(opened <= 8, "the new leader has opened {opened} connections");
+    // Every 5 s, a node also probes each other voter on a new connection.
+    let probes = 2;
+    ensure!(opened <= 8 + probes, "the new leader has opened {opened} connections");
     nodes.wait_equal(&nodes.all(), SOON)?;
     let sent = bed.hosts.traffic(1)?.sent - before;
     ensure!(sent < 200_000, "the new leader has sent {sent} bytes");
