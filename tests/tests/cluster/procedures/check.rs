@@ -4,7 +4,7 @@
 //! is wrong, and no request pauses beyond the bound. Two kinds of harm may be as frequent as with
 //! the same seed and trouble without the procedure: failed pages, and logouts by a full old server.
 //! A command may refuse with status 4 and a cause, or ask to be repeated, but must succeed once the
-//! trouble is over.
+//! trouble is over. [`super::user`] excuses the late write that a balancer has dropped.
 //!
 //! Pages may fail and pause while the trouble costs the quorum, because another node has crashed,
 //! or was drained before the trouble could show. Afterwards, all users must be back without an

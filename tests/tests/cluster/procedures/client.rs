@@ -39,6 +39,14 @@ impl Client {
         Self::new(bed, application, store, Format::Strings, Arc::default())
     }
 
+    /// See [`Connection::repeat_count`].
+    pub(super) fn repeat_count(&self) -> usize {
+        match self {
+            Self::Memcached(connection) => connection.repeat_count(),
+            Self::Redis(connection, _) => connection.repeat_count(),
+        }
+    }
+
     /// The number that [`Self::set`] has stored.
     pub(super) fn get(&self, key: &str) -> Result<Option<u64>> {
         let value = match self {

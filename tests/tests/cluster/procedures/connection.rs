@@ -6,6 +6,7 @@
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -25,6 +26,7 @@ pub(super) struct Connection<R> {
     address: SocketAddr,
     pipeline: Mutex<Option<Arc<Pipeline<R>>>>,
     pauses: Arc<Mutex<Pauses>>,
+    repeat_count: AtomicUsize,
 }
 
 /// An open socket. Each request gets the reader from the request before it, and passes it on after
@@ -43,7 +45,13 @@ impl<R: From<TcpStream>> Connection<R> {
         pauses: Arc<Mutex<Pauses>>,
     ) -> Self {
         let (hosts, host) = (bed.hosts.clone(), bed.host_of(application));
-        Self { hosts, host, application, address, pipeline: Mutex::new(None), pauses }
+        let (pipeline, repeat_count) = Default::default();
+        Self { hosts, host, application, address, pipeline, pauses, repeat_count }
+    }
+
+    /// How often a request was sent again, because the balancer had closed its connection.
+    pub(super) fn repeat_count(&self) -> usize {
+        self.repeat_count.load(Ordering::Relaxed)
     }
 
     /// Sends `request`, and calls `read`, which must consume the whole reply, even an error reply.
@@ -70,6 +78,7 @@ impl<R: From<TcpStream>> Connection<R> {
                     Err(error) if is_closed(&error) => {
                         let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
                         say(format_args!("the balancer drops `{}`", line.escape_ascii()));
+                        self.repeat_count.fetch_add(1, Ordering::Relaxed);
                         Err(error)
                     }
                     reply => Ok(reply),
