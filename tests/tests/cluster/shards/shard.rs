@@ -104,9 +104,11 @@ impl Shard {
         })
     }
 
-    /// The number of items that this cluster holds.
+    /// The number of items that this cluster holds. After a start, the leader can be the last node
+    /// to open its client port.
     pub(super) fn items(&self) -> Result<usize> {
-        let stats = self.fleet.client(self.fleet.leader(0)?)?.stats()?;
+        let connect = || self.fleet.client(self.fleet.leader(0)?);
+        let stats = wait_for("the leader's client port", SOON, connect)?.stats()?;
         Ok(stats.get("curr_items").context("curr_items")?.parse()?)
     }
 }
