@@ -13,7 +13,7 @@ use super::harm::Harm;
 use super::nodes::{self, SPARES};
 use super::operator::Operator;
 use super::pauses::Pauses;
-use super::troubles::{Plan, Trouble, pause_max};
+use super::troubles::{Plan, Trouble, pause_max_after_troubles};
 use super::users::{Users, lock};
 use super::{Procedure, copies, say};
 
@@ -40,9 +40,8 @@ pub(crate) fn play(bed: &Bed, seed: u64, mut goes_on: impl FnMut() -> Result<boo
             }
             let (harm, pauses) =
                 play_round(bed, &users, procedure, &plan).with_context(|| round.clone())?;
-            if let Err(error) =
-                harm.check_none().and_then(|()| pauses.check_within(pause_max(trouble)))
-            {
+            let pause_max = pause_max_after_troubles(trouble);
+            if let Err(error) = harm.check_none().and_then(|()| pauses.check_within(pause_max)) {
                 say(format_args!("HARM in {round}: {error}"));
                 failures.push(format!("{round}: {error}"));
             }

@@ -267,6 +267,14 @@ pub(super) fn pause_max(trouble: Option<Trouble>) -> Duration {
     if trouble == Some(Trouble::SlowFollower) { RECOVERY } else { PAUSE_MAX }
 }
 
+/// As [`pause_max`], on a site that has had earlier troubles. Its followers may remember delays,
+/// and then wait for a silent leader before they elect another.
+pub(super) fn pause_max_after_troubles(trouble: Option<Trouble>) -> Duration {
+    if trouble == Some(Trouble::PausedNode) { PATIENT_FAILOVER } else { pause_max(trouble) }
+}
+
+/// The second that `docs/guarantees.md` lets followers wait, and twice the p99 of a failover.
+const PATIENT_FAILOVER: Duration = Duration::from_millis(1500);
 /// Half the operation budget. It covers the balancer, which leaves a silent node after 0.7 s.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const LEAD_MAX: Duration = Duration::from_secs(1);
