@@ -5,9 +5,10 @@ mod shard;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use cluster_tests::{Agent, Fleet, Partitions, TextClient, alone, wait_for};
+use cluster_tests::{Agent, Fleet, Partitions, TextClient, alone, count, wait_for};
 
 use crate::operators_day::Page;
 use shard::{SOON, Sessions, Shard};
@@ -41,6 +42,32 @@ fn a_cluster_that_has_left_causes_no_false_miss_when_it_comes_back_empty() -> Re
     b.launch()?;
     sessions.check(b.port(), 1000)?;
     finish([a, b, c])
+}
+
+/// Method: `grow` follows the start of the nodes at once, as in a script. From the second round on,
+/// they have the addresses of a former shard, so the leader gives them the map at about that time.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_shard_can_be_added_right_after_its_start() -> Result<()> {
+    let _alone = alone();
+    let (old, new) = (Shard::in_memory("")?, Shard::in_memory("--wait-for-map")?);
+    let sessions = Sessions::store(old.port(), 100)?;
+    for _ in 0..count("GROWTHS", 100, 5) {
+        // A slow machine may need longer for the first election than `grow` waits.
+        let grown = wait_for("the new shard", SOON, || {
+            let (begun, said) = (Instant::now(), old.run("grow", &[&new])?);
+            let has_waited = Duration::from_secs(2) <= begun.elapsed();
+            ensure!(!has_waited || said.code != Some(4), "{}", said.text);
+            Ok(said)
+        })?;
+        grown.check(0, "done: ")?;
+        sessions.check(new.port(), 0)?;
+        old.run("shrink", &[&new])?.check(0, "done: ")?;
+        new.wipe()?;
+        new.launch()?;
+    }
+    sessions.check(old.port(), 0)?;
+    finish([old, new])
 }
 
 #[test]

@@ -12,7 +12,14 @@ use crate::members::error::MemberError::{self, Refused, Undecided};
 
 impl MapKeeper {
     pub(crate) async fn resize(&self, request: &Resize) -> Result<ResizePlan, MemberError> {
-        let situation = self.survey_clusters(&request.clusters).await?;
+        self.carry_out(self.survey_for(request).await?, request).await
+    }
+
+    async fn carry_out(
+        &self,
+        situation: Situation,
+        request: &Resize,
+    ) -> Result<ResizePlan, MemberError> {
         let party = match request.action {
             ResizeAction::Grow | ResizeAction::Shrink => {
                 Some(situation.party(request).map_err(Refused)?)
@@ -33,14 +40,20 @@ impl MapKeeper {
             if let Err(error) = self.at_author(map, command(request.limits)).await {
                 // The map may get another author whenever a range has moved. The request is
                 // therefore planned again at most once per range.
-                let newer = self.survey_clusters(&request.clusters).await;
-                let is_outdated = newer.is_ok_and(|newer| newer.map.author() != map.author());
-                return if is_outdated { Box::pin(self.resize(request)).await } else { Err(error) };
+                let has_advanced = |newer: &Situation| newer.map.author() != map.author();
+                return Box::pin(self.plan_again(request, error, has_advanced)).await;
             }
             if cancels {
                 tracing::info!("the move of keys between shards is cancelled");
             }
         } else {
+            if let Err(error) = Box::pin(self.hand_out_map(&situation)).await {
+                // The leaders also give the map to an empty cluster, if it has the addresses of a
+                // former one. The request is therefore planned again at most once per cluster.
+                let has_advanced =
+                    |newer: &Situation| newer.unmapped().count() < situation.unmapped().count();
+                return Box::pin(self.plan_again(request, error, has_advanced)).await;
+            }
             let listed = Box::pin(self.list_clusters(&situation, request, party)).await?;
             planned.version = listed.successor().version;
             self.at_author(&listed, MapCommand::Amend { map: &planned.encode() }).await?;
@@ -49,19 +62,22 @@ impl MapKeeper {
         Ok(shown)
     }
 
-    /// Gives each cluster the map, and puts a new one on it, without keys. Returns that map once
-    /// all nodes and agents reach the new cluster.
-    async fn list_clusters(
+    /// Starts over if the clusters have advanced since the request was planned. Otherwise `error`
+    /// has another cause, and is returned.
+    async fn plan_again(
         &self,
-        situation: &Situation,
         request: &Resize,
-        party: Option<HolderId>,
-    ) -> Result<KeyMap, MemberError> {
-        let Situation { map, clusters, own, .. } = situation;
-        // This cluster first, because the others follow it.
-        let unmapped =
-            clusters.get_key_value(own).into_iter().chain(clusters.iter().filter(|it| it.0 != own));
-        for (id, cluster) in unmapped.filter(|(_, cluster)| cluster.share.is_none()) {
+        error: MemberError,
+        has_advanced: impl FnOnce(&Situation) -> bool,
+    ) -> Result<ResizePlan, MemberError> {
+        let newer = self.survey_for(request).await.ok().filter(has_advanced).ok_or(error)?;
+        self.carry_out(newer, request).await
+    }
+
+    /// Gives the map to each cluster that has none.
+    async fn hand_out_map(&self, situation: &Situation) -> Result<(), MemberError> {
+        let map = &situation.map;
+        for (id, cluster) in situation.unmapped() {
             let role = if map.holder(*id).is_some() { JoinAs::Founder } else { JoinAs::Newcomer };
             let has_joined = cluster.join(&self.dialer(), (*id, role), map).await;
             // A founder refuses only if it has got the map from a node meanwhile.
@@ -69,6 +85,18 @@ impl MapKeeper {
                 return Err(interrupted());
             }
         }
+        Ok(())
+    }
+
+    /// Puts a new cluster on the map, without keys. Returns that map once all nodes and agents
+    /// reach the new cluster.
+    async fn list_clusters(
+        &self,
+        situation: &Situation,
+        request: &Resize,
+        party: Option<HolderId>,
+    ) -> Result<KeyMap, MemberError> {
+        let Situation { map, clusters, .. } = situation;
         let new =
             party.filter(|_| request.action == ResizeAction::Grow).and_then(|id| clusters.get(&id));
         let mut listed = map.clone();

@@ -105,7 +105,7 @@ impl MapKeeper {
     }
 }
 
-const ASK_EVERY: Duration = Duration::from_millis(20);
+pub(super) const ASK_EVERY: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// An idle agent asks for the map every five seconds, and one that has ended is listed for twelve.
 const AGENTS_WITHIN: Duration = Duration::from_secs(14);

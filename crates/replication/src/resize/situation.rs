@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use client::link::survey::Survey;
 use engine::{HolderId, KeyMap};
 use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
 use transport::peer::leader::Leader;
 
 use super::keeper::MapKeeper;
 use super::preconditions::{check_one_cluster, first_map};
+use super::reach::ASK_EVERY;
+use super::request::{Resize, ResizeAction};
 use crate::members::error::MemberError::{self, Refused};
 
 /// The clusters at the moment of a request.
@@ -25,10 +28,21 @@ pub(super) struct Situation {
 }
 
 impl MapKeeper {
-    pub(super) async fn survey_clusters(
-        &self,
-        named: &[Vec<String>],
-    ) -> Result<Situation, MemberError> {
+    /// A cluster is usually added right after its start. `grow` waits up to one budget for it, so
+    /// that it does not refuse a cluster for a state that passes within milliseconds.
+    pub(super) async fn survey_for(&self, request: &Resize) -> Result<Situation, MemberError> {
+        let until = Instant::now() + self.replica().timing.budget;
+        loop {
+            let situation = self.survey_clusters(&request.clusters).await?;
+            let may_wait = request.action == ResizeAction::Grow && Instant::now() < until;
+            if !may_wait || situation.map.is_moving() || situation.has_party_started() {
+                return Ok(situation);
+            }
+            sleep(ASK_EVERY).await;
+        }
+    }
+
+    async fn survey_clusters(&self, named: &[Vec<String>]) -> Result<Situation, MemberError> {
         let channels = &self.dialer().channels();
         let own = Survey::of(channels, &self.home.peers()).await.map_err(|why| {
             match self.replica().leader.current() {
@@ -85,6 +99,24 @@ impl Situation {
         }
     }
 
+    /// Whether all nodes of the last cluster that the request names are up. A new cluster must also
+    /// have raised its state version, which it does by itself before it serves.
+    pub(super) fn has_party_started(&self) -> bool {
+        let party = self.named.last().and_then(|id| self.clusters.get(id.as_ref().ok()?));
+        party.is_some_and(|party| {
+            let leader = &party.leader;
+            party.check_whole().is_ok()
+                && (leader.serving || leader.state_version <= leader.state_in_use)
+        })
+    }
+
+    /// The clusters without a map. This one comes first, because the others follow it.
+    pub(super) fn unmapped(&self) -> impl Iterator<Item = (&HolderId, &Survey)> {
+        let others = self.clusters.iter().filter(|it| *it.0 != self.own);
+        let all = self.clusters.get_key_value(&self.own).into_iter().chain(others);
+        all.filter(|(_, cluster)| cluster.share.is_none())
+    }
+
     /// Checks that all clusters of the map reply, except for those that are `excused`.
     pub(super) fn check_replies(&self, excused: &[HolderId]) -> Result<(), String> {
         let Some((id, why)) = self.silent.iter().find(|(id, _)| !excused.contains(id)) else {
@@ -101,9 +133,11 @@ impl Situation {
     /// Checks that all clusters that reply may write this state version, which they need to `task`.
     pub(super) fn check_version(&self, version: u8, task: &str) -> Result<(), String> {
         self.clusters.values().find(|it| !it.has_version(version)).map_or(Ok(()), |old| {
+            let wait =
+                if old.leader.serving { "" } else { "try again if it has just started, or else " };
             Err(format!(
-                "the shard at {} cannot {task} yet: upgrade its nodes, and then run raftcached \
-                 member finish-upgrade there",
+                "the shard at {} cannot {task} yet: {wait}upgrade its nodes, and then run \
+                 raftcached member finish-upgrade there",
                 old.peers().join(",")
             ))
         })

@@ -106,6 +106,34 @@ fn a_new_shard_is_empty_whole_and_current() {
 }
 
 #[test]
+fn a_new_shard_has_started_once_its_nodes_are_up_and_its_version_is_raised() {
+    fn waits_for_map(nodes: &mut [pb::StatusReply; 3]) {
+        for node in nodes {
+            (node.serving, node.awaits_map) = (false, true);
+        }
+    }
+    fn not_raised(nodes: &mut [pb::StatusReply; 3]) {
+        (nodes[0].state_version, nodes[0].state_in_use) = (STATE_VERSION_OF_RESERVES.into(), 3);
+    }
+    let just_formed: Change = |it| {
+        waits_for_map(it);
+        not_raised(it);
+    };
+    let cases: &[(Change, bool, &str)] = &[
+        (waits_for_map, true, "[50, 50, 0]"),
+        (|it| it[2].serving = false, false, "does not serve clients yet"),
+        (just_formed, false, "yet: try again if it has just started"),
+        (not_raised, true, "yet: upgrade its nodes"),
+    ];
+    for (change, has_started, want) in cases {
+        let mut now = situation(1, *change);
+        let have = decide(&mut now, Grow, &[2], false);
+        assert!(have.contains(want), "{want}: {have}");
+        assert_eq!(now.has_party_started(), *has_started, "{want}");
+    }
+}
+
+#[test]
 fn keys_move_only_into_room_and_among_shards_that_reply() {
     let small = || situation(2, |it| it[0].memory_limit = 60 << 20);
     assert!(decide(&mut small(), Shrink, &[1], false).contains("has room for 20.0 MiB"));
