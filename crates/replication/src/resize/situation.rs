@@ -6,6 +6,7 @@ use client::link::survey::Survey;
 use engine::{HolderId, KeyMap};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
+use transport::peer::channels::Channels;
 use transport::peer::leader::Leader;
 
 use super::keeper::MapKeeper;
@@ -32,8 +33,10 @@ impl MapKeeper {
     /// that it does not refuse a cluster for a state that passes within milliseconds.
     pub(super) async fn survey_for(&self, request: &Resize) -> Result<Situation, MemberError> {
         let until = Instant::now() + self.replica().timing.budget;
+        // All attempts share their connections, and the rate limit on logging refused ones.
+        let channels = self.dialer().channels();
         loop {
-            let situation = self.survey_clusters(&request.clusters).await?;
+            let situation = self.survey_clusters(&channels, &request.clusters).await?;
             let may_wait = request.action == ResizeAction::Grow && Instant::now() < until;
             if !may_wait || situation.map.is_moving() || situation.has_party_started() {
                 return Ok(situation);
@@ -42,8 +45,11 @@ impl MapKeeper {
         }
     }
 
-    async fn survey_clusters(&self, named: &[Vec<String>]) -> Result<Situation, MemberError> {
-        let channels = &self.dialer().channels();
+    async fn survey_clusters(
+        &self,
+        channels: &Channels,
+        named: &[Vec<String>],
+    ) -> Result<Situation, MemberError> {
         let own = Survey::of(channels, &self.home.peers()).await.map_err(|why| {
             match self.replica().leader.current() {
                 Leader::Nobody => MemberError::NoLeader,
