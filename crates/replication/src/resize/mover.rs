@@ -134,6 +134,7 @@ impl Mover {
         // The rest of the slice's time is for `Give` and `Adopt`. A move that is late does not
         // pause.
         let period = self.due..self.due + (takes * 3 / 4).min(SPREAD_MAX).min(patience / 4);
+        let (width, copy_begun) = (self.lanes, Instant::now());
         match timeout(patience, copy(receiver, expect, &items, period)).await {
             _ if Canary::GivenBeforeCopied.is_planted() => {}
             Ok(copied) => copied?,
@@ -143,12 +144,15 @@ impl Mover {
                 return Err(Obstacle::Slow);
             }
         }
+        let copy_time = copy_begun.elapsed();
         if !keeper.home.confirms(MapCommand::Give { attempt }).await {
             return Err(Obstacle::Interrupted);
         }
         self.pace(&items, map.limits.bytes_per_second, begun);
         let given = keeper.home.share().ok_or(Obstacle::Interrupted)?;
+        let asked = Instant::now();
         let is_adopted = receiver.confirms(MapCommand::Adopt { map: &given.map.encode() }).await;
+        self.lanes = self.lanes.min(width_by_time(width, copy_time, asked.elapsed()));
         if end % LANES == 0 {
             // The next transfer may have another receiver, and more items in a lane.
             self.lanes = LANES_FIRST;
@@ -172,6 +176,15 @@ impl Mover {
         let next = u32::try_from(by_bytes.min(by_scan).min(4 * lanes)).unwrap_or(LANES_MAX);
         (self.lanes, self.slow_count) = (next.clamp(1, LANES_MAX), 0);
     }
+}
+
+/// The widest slice that the link to the receiver carries without a long queue, if one of `width`
+/// lanes took `copy_time`. `round_trip` is the time of a small command there: distance and slow
+/// disks delay a slice of any size, so they must not make it smaller.
+fn width_by_time(width: u32, copy_time: Duration, round_trip: Duration) -> u32 {
+    let allowed = COPY_TIME + COPY_ROUND_TRIPS * round_trip;
+    let lanes = u128::from(width) * allowed.as_micros() / copy_time.as_micros().max(1);
+    u32::try_from(lanes).unwrap_or(u32::MAX).max(1)
 }
 
 fn time_at_rate(items: &ClosedSlice, bytes_per_second: u64) -> Duration {
@@ -216,6 +229,11 @@ const SLICE_BYTES: u64 = 1024 * 1024;
 const BURST_BYTES: u64 = 300 * 1024;
 /// The longest time for which pauses between bursts keep a slice closed.
 const SPREAD_MAX: Duration = Duration::from_millis(40);
+/// The time in which a slice should be copied, beyond its round trips. Only a link that carries
+/// less than [`SLICE_BYTES`] in this time gets smaller slices.
+const COPY_TIME: Duration = Duration::from_millis(60);
+/// As many as `Close`, `Give` and `Adopt` take, so that small slices at most halve the speed.
+const COPY_ROUND_TRIPS: u32 = 3;
 /// A low rate makes slices smaller, because it may be all that the network has to spare.
 const SLICES_PER_SECOND_MIN: u64 = 10;
 /// A replica looks through this many items in a few milliseconds, while other entries wait.
@@ -226,3 +244,25 @@ const LANES_MAX: u32 = LANES / 16;
 /// The requests that have waited for a slice are served before it is closed again.
 const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 const FULL_PAUSE: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_narrow_link_makes_slices_smaller_and_a_long_round_trip_does_not() {
+        // The times of the copy and of the round trip in milliseconds, and the next width.
+        let cases = [
+            ("a fast link", 30, 1, 1000..u32::MAX),
+            ("a narrow link", 300, 5, 200..300),
+            ("a distant shard", 300, 120, 1000..u32::MAX),
+            ("slow disks", 800, 300, 1000..u32::MAX),
+            ("a standstill", 900_000, 1, 1..2),
+        ];
+        for (case, copy_ms, round_trip_ms, want) in cases {
+            let [copy_time, round_trip] = [copy_ms, round_trip_ms].map(Duration::from_millis);
+            let width = width_by_time(1000, copy_time, round_trip);
+            assert!(want.contains(&width), "{case}: {width}");
+        }
+    }
+}
