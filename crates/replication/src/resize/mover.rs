@@ -1,6 +1,6 @@
 //! The giver's leader moves one slice after the other.
 //!
-//! A slice that is not copied within half the operation budget is reopened, and the next one is
+//! A slice that is not copied within 40 % of the operation budget is reopened, and the next one is
 //! smaller. Cas uniques move with their items; the receiver offsets its log positions, so that no
 //! key gets the same number twice.
 
@@ -41,6 +41,26 @@ enum Obstacle {
     Silent,
     Slow,
     Full,
+}
+
+/// What the last slice has shown about the link to the receiver.
+#[derive(Debug, Clone, Copy)]
+struct Delays {
+    /// How long the copies took after the last pause between them.
+    backlog: Duration,
+    /// The time of a small command. Distance, load and slow disks delay a slice of any size, so
+    /// they must not make it smaller.
+    round_trip: Duration,
+}
+
+impl Delays {
+    /// The widest slice that causes no long queue, if these delays are those of `width` lanes.
+    /// One unlucky slice makes the next at most four times smaller.
+    fn widest(self, width: u64) -> u64 {
+        let allowed = QUEUE_TIME + BACKLOG_ROUND_TRIPS * self.round_trip;
+        let lanes = u128::from(width) * allowed.as_micros() / self.backlog.as_micros().max(1);
+        u64::try_from(lanes).unwrap_or(u64::MAX).max(width / 4)
+    }
 }
 
 impl Mover {
@@ -128,31 +148,30 @@ impl Mover {
         let items = keeper.replica().reader.closed_slice(attempt, receiver.state_version());
         let items = items.ok_or(Obstacle::Interrupted)?;
         let expect = MapCommand::Expect { version, slice: Slice { attempt, end } };
-        // Requests that wait for the slice have time left when it is opened again.
-        let patience = keeper.replica().timing.budget / 2 * (1 + self.slow_count);
+        // Requests that wait for the slice have time left when it is opened again, even if their
+        // client waits for only half the budget.
+        let patience = keeper.replica().timing.budget * 2 / 5 * (1 + self.slow_count);
         let takes = time_at_rate(&items, map.limits.bytes_per_second);
         // The rest of the slice's time is for `Give` and `Adopt`. A move that is late does not
         // pause.
         let period = self.due..self.due + (takes * 3 / 4).min(SPREAD_MAX).min(patience / 4);
-        let (width, copy_begun) = (self.lanes, Instant::now());
-        match timeout(patience, copy(receiver, expect, &items, period)).await {
-            _ if Canary::GivenBeforeCopied.is_planted() => {}
+        let backlog = match timeout(patience, copy(receiver, expect, &items, period)).await {
+            _ if Canary::GivenBeforeCopied.is_planted() => Duration::ZERO,
             Ok(copied) => copied?,
             Err(_) => {
                 self.slow_count += u32::from(self.lanes == 1);
                 self.lanes = self.lanes.div_ceil(4);
                 return Err(Obstacle::Slow);
             }
-        }
-        let copy_time = copy_begun.elapsed();
+        };
         if !keeper.home.confirms(MapCommand::Give { attempt }).await {
             return Err(Obstacle::Interrupted);
         }
-        self.pace(&items, map.limits.bytes_per_second, begun);
         let given = keeper.home.share().ok_or(Obstacle::Interrupted)?;
         let asked = Instant::now();
         let is_adopted = receiver.confirms(MapCommand::Adopt { map: &given.map.encode() }).await;
-        self.lanes = self.lanes.min(width_by_time(width, copy_time, asked.elapsed()));
+        let delays = Delays { backlog, round_trip: asked.elapsed() };
+        self.pace(&items, map.limits.bytes_per_second, begun, delays);
         if end % LANES == 0 {
             // The next transfer may have another receiver, and more items in a lane.
             self.lanes = LANES_FIRST;
@@ -164,7 +183,7 @@ impl Mover {
     }
 
     /// Chooses the width and the time of the next slice by the one that has moved.
-    fn pace(&mut self, items: &ClosedSlice, bytes_per_second: u64, begun: Instant) {
+    fn pace(&mut self, items: &ClosedSlice, bytes_per_second: u64, begun: Instant, delays: Delays) {
         let (lanes, bytes) = (u64::from(self.lanes), items.bytes());
         let takes = time_at_rate(items, bytes_per_second);
         // A slice that was a little late shortens the next pause, and a long stop causes no burst.
@@ -173,18 +192,10 @@ impl Mover {
         let wanted = if self.due == begun { 2 * SLICE_BYTES } else { SLICE_BYTES };
         let by_bytes = lanes * wanted.min(bytes_per_second / SLICES_PER_SECOND_MIN) / bytes.max(1);
         let by_scan = lanes * SCANNED_MAX / items.scanned.max(1);
-        let next = u32::try_from(by_bytes.min(by_scan).min(4 * lanes)).unwrap_or(LANES_MAX);
+        let next = by_bytes.min(by_scan).min(delays.widest(lanes)).min(2 * lanes);
+        let next = u32::try_from(next).unwrap_or(LANES_MAX);
         (self.lanes, self.slow_count) = (next.clamp(1, LANES_MAX), 0);
     }
-}
-
-/// The widest slice that the link to the receiver carries without a long queue, if one of `width`
-/// lanes took `copy_time`. `round_trip` is the time of a small command there: distance and slow
-/// disks delay a slice of any size, so they must not make it smaller.
-fn width_by_time(width: u32, copy_time: Duration, round_trip: Duration) -> u32 {
-    let allowed = COPY_TIME + COPY_ROUND_TRIPS * round_trip;
-    let lanes = u128::from(width) * allowed.as_micros() / copy_time.as_micros().max(1);
-    u32::try_from(lanes).unwrap_or(u32::MAX).max(1)
 }
 
 fn time_at_rate(items: &ClosedSlice, bytes_per_second: u64) -> Duration {
@@ -192,13 +203,14 @@ fn time_at_rate(items: &ClosedSlice, bytes_per_second: u64) -> Duration {
 }
 
 /// Sends the items evenly over `period`, so that the receiver's clients never wait behind a whole
-/// slice. Returns when the receiver's log has all items.
+/// slice. Returns when the receiver's log has all items, with the time since the last pause.
 async fn copy(
     receiver: &Arc<dyn Target>,
     expect: MapCommand<'_>,
     items: &ClosedSlice,
     period: Range<Instant>,
-) -> Result<(), Obstacle> {
+) -> Result<Duration, Obstacle> {
+    let mut resumed = Instant::now();
     let mut sent = vec![receiver.enqueue(&Command::Map(expect), None).await];
     let mut copies = items.copies();
     let bursts = u32::try_from(items.bytes().div_ceil(BURST_BYTES)).unwrap_or(1).max(1);
@@ -207,6 +219,7 @@ async fn copy(
         let due = period.start + (period.end - period.start) * burst / bursts;
         if Instant::now() < due {
             sleep_until(due).await;
+            resumed = Instant::now();
         }
         for copy in copies.by_ref().take(burst_len) {
             sent.push(receiver.enqueue(&Command::Map(copy), None).await);
@@ -220,7 +233,7 @@ async fn copy(
             Err(_) => return Err(Obstacle::Silent),
         }
     }
-    Ok(())
+    Ok(resumed.elapsed())
 }
 
 /// The accounted bytes of a slice while the move keeps its rate.
@@ -229,11 +242,11 @@ const SLICE_BYTES: u64 = 1024 * 1024;
 const BURST_BYTES: u64 = 300 * 1024;
 /// The longest time for which pauses between bursts keep a slice closed.
 const SPREAD_MAX: Duration = Duration::from_millis(40);
-/// The time in which a slice should be copied, beyond its round trips. Only a link that carries
-/// less than [`SLICE_BYTES`] in this time gets smaller slices.
-const COPY_TIME: Duration = Duration::from_millis(60);
+/// The queue that a slice may cause on a link. A longer one overflows the buffer of a router, and
+/// each packet that is lost there can stop a connection with clients' requests for 200 ms.
+const QUEUE_TIME: Duration = Duration::from_millis(10);
 /// As many as `Close`, `Give` and `Adopt` take, so that small slices at most halve the speed.
-const COPY_ROUND_TRIPS: u32 = 3;
+const BACKLOG_ROUND_TRIPS: u32 = 3;
 /// A low rate makes slices smaller, because it may be all that the network has to spare.
 const SLICES_PER_SECOND_MIN: u64 = 10;
 /// A replica looks through this many items in a few milliseconds, while other entries wait.
@@ -251,17 +264,17 @@ mod tests {
 
     #[test]
     fn a_narrow_link_makes_slices_smaller_and_a_long_round_trip_does_not() {
-        // The times of the copy and of the round trip in milliseconds, and the next width.
+        // The backlog and the round trip in milliseconds, and the width after 1,000 lanes.
         let cases = [
-            ("a fast link", 30, 1, 1000..u32::MAX),
-            ("a narrow link", 300, 5, 200..300),
-            ("a distant shard", 300, 120, 1000..u32::MAX),
-            ("slow disks", 800, 300, 1000..u32::MAX),
-            ("a standstill", 900_000, 1, 1..2),
+            ("a fast link", 10, 1, 1000..u64::MAX),
+            ("a narrow link", 50, 5, 400..600),
+            ("a distant shard", 300, 120, 1000..u64::MAX),
+            ("slow disks", 700, 300, 1000..u64::MAX),
+            ("a lost packet", 600, 1, 250..251),
         ];
-        for (case, copy_ms, round_trip_ms, want) in cases {
-            let [copy_time, round_trip] = [copy_ms, round_trip_ms].map(Duration::from_millis);
-            let width = width_by_time(1000, copy_time, round_trip);
+        for (case, backlog_ms, round_trip_ms, want) in cases {
+            let [backlog, round_trip] = [backlog_ms, round_trip_ms].map(Duration::from_millis);
+            let width = Delays { backlog, round_trip }.widest(1000);
             assert!(want.contains(&width), "{case}: {width}");
         }
     }
