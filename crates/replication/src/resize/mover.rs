@@ -43,7 +43,7 @@ enum Obstacle {
     Full,
 }
 
-/// What the last slice has shown about the link to the receiver.
+/// The delays on the link to the receiver, as measured with the last slice.
 #[derive(Debug, Clone, Copy)]
 struct Delays {
     /// How long the copies took after the last pause between them.
