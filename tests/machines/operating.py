@@ -18,6 +18,7 @@ from shown import DOCS, Pages, commands
 NODES = ("n1", "n2", "n3")
 INSTALL = "install.md"
 CHANGES = "nodes.md"
+LOGGED_OUT = "operating/users-are-logged-out.md"
 MEMCACHED = "from-memcached.md"
 SECURITY = "security.md"
 WHOLE = "OK: 3 voters, tolerates 1 failure"
@@ -225,12 +226,18 @@ class Operator:
         self.kill("shop", *servers)
 
     def back_up_and_restore(self) -> None:
-        page = "backups.md"
+        page, returned = "backups.md", "memc.sess.key.returned"
+        self.store("n1", returned)
         self.until("n1", self.pages.take(page, "sudo raftcached backup"))
         self.until("n1", self.pages.take(page, "sudo raftcached restore --check"), "is intact")
         self.ask("n1", "flush_all", "OK")
+        # PHP stores an empty session for a user who returns before the restore.
+        self.ask("n1", rf"set {returned} 0 0 0\r\n", "STORED")
+        self.until("n1", self.pages.take(LOGGED_OUT, "sudo raftcached delete"), "deleted")
         self.until("n1", self.pages.take(page, "sudo raftcached restore"))
         self.find("n2", "session")
+        self.find("n2", returned)
+        self.ask("n2", f"delete {returned}", "DELETED")
 
     def transfer_the_leadership(self) -> None:
         self.until("n1", self.pages.take(CHANGES, "sudo raftcached member move-leader"), "n2 leads")
@@ -243,7 +250,7 @@ class Operator:
         self.find("n1", "session")
 
     def explain_a_logout(self) -> None:
-        line = self.pages.take("operating/users-are-logged-out.md", "sudo raftcached explain")
+        line = self.pages.take(LOGGED_OUT, "sudo raftcached explain")
         key = line.split()[-1]
         self.start("shop", in_readme("agent"))
         self.store("shop", key)
