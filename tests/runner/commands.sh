@@ -28,7 +28,8 @@ build_dist() {
 }
 
 # The full form of a stage that tests capacity runs the program that users get, unless
-# RAFTCACHED_BIN is set. The checked build needs almost twice the CPU time.
+# RAFTCACHED_BIN is set. The checked build needs almost twice the CPU time, and its larger code
+# adds about 9 MiB to the resident size.
 dist_in_full() {
     if [ -n "${QUICK:-}${RAFTCACHED_BIN:-}" ]; then
         "$@"
