@@ -18,7 +18,6 @@ from shown import DOCS, Pages, commands
 NODES = ("n1", "n2", "n3")
 INSTALL = "install.md"
 CHANGES = "nodes.md"
-LOGGED_OUT = "operating/users-are-logged-out.md"
 MEMCACHED = "from-memcached.md"
 SECURITY = "security.md"
 WHOLE = "OK: 3 voters, tolerates 1 failure"
@@ -233,7 +232,8 @@ class Operator:
         self.ask("n1", "flush_all", "OK")
         # PHP stores an empty session for a user who returns before the restore.
         self.ask("n1", rf"set {returned} 0 0 0\r\n", "STORED")
-        self.until("n1", self.pages.take(LOGGED_OUT, "sudo raftcached delete"), "deleted")
+        line = self.pages.take("operating/users-are-logged-out.md", "sudo raftcached delete")
+        self.until("n1", line, "deleted")
         self.until("n1", self.pages.take(page, "sudo raftcached restore"))
         self.find("n2", "session")
         self.find("n2", returned)
@@ -250,7 +250,7 @@ class Operator:
         self.find("n1", "session")
 
     def explain_a_logout(self) -> None:
-        line = self.pages.take(LOGGED_OUT, "sudo raftcached explain")
+        line = self.pages.take("operating/users-are-logged-out.md", "sudo raftcached explain")
         key = line.split()[-1]
         self.start("shop", in_readme("agent"))
         self.store("shop", key)
