@@ -21,6 +21,8 @@ fn the_limit_holds_for_items_and_for_the_process() -> Result<()> {
 
 /// The leader must keep the log for a node that stalls for some hundred milliseconds. Otherwise the
 /// node would need a snapshot, and would hold all items twice for a moment.
+///
+/// Method: each stall is followed by a short one, while the node is still behind.
 #[test]
 #[ignore = "run by tests/run"]
 fn the_limit_holds_while_nodes_stand_still_for_a_moment() -> Result<()> {
@@ -29,9 +31,12 @@ fn the_limit_holds_while_nodes_stand_still_for_a_moment() -> Result<()> {
     let cluster = fill(count("SETS_PAUSED", 1_000_000, 300_000), |cluster, done| {
         while !done.load(Ordering::SeqCst) {
             let node = rng.index(cluster.nodes());
-            cluster.signal(node, Signal::SIGSTOP)?;
-            thread::sleep(Duration::from_millis(100 + rng.below(200)));
-            cluster.signal(node, Signal::SIGCONT)?;
+            for pause_ms in [100 + rng.below(200), 40] {
+                cluster.signal(node, Signal::SIGSTOP)?;
+                thread::sleep(Duration::from_millis(pause_ms));
+                cluster.signal(node, Signal::SIGCONT)?;
+                rest(done, Duration::from_millis(5 + rng.below(30)));
+            }
             pauses += 1;
             rest(done, Duration::from_millis(400));
         }

@@ -7,6 +7,7 @@
 //! On disk, a longer log would save writes but slow restarts. A snapshot that does not fit is
 //! deleted and retried every second, while the log grows and `status` warns.
 
+mod patience;
 mod turns;
 
 use std::collections::BTreeSet;
@@ -21,14 +22,15 @@ use consensus::raft::view::RaftView;
 use tokio::time::{sleep, timeout};
 use transport::peer::member::ReplicaId;
 
+use self::patience::Patience;
 use self::turns::Turns;
 
 /// Keeps the log in memory short: nothing that every member has is kept for long.
 ///
 /// While a follower is behind, the log grows. When it has almost reached its limit, writers are
 /// slowed down for a moment, so that a live follower can catch up. After that, the follower needs a
-/// snapshot. A follower that has held writers up noticeably must catch up by itself before they wait
-/// for it again.
+/// snapshot. A follower that has proved slow must catch up by itself before writers wait for it
+/// again.
 pub(crate) struct MemoryTrimmer {
     pub(crate) replica: Arc<Replica>,
     /// Bytes of the log that stay although all replicas have them.
@@ -36,8 +38,7 @@ pub(crate) struct MemoryTrimmer {
     /// Limit of the log in bytes, unless a follower is catching up.
     pub(crate) bytes_max: usize,
     pub(crate) backpressure: Arc<Backpressure>,
-    /// The followers for which writers do not wait.
-    pub(crate) slow: BTreeSet<ReplicaId>,
+    pub(crate) patience: Patience,
 }
 
 impl MemoryTrimmer {
@@ -49,10 +50,10 @@ impl MemoryTrimmer {
             if self.replica.log.bytes() < self.bytes_usual / 4 * 3 {
                 continue;
             }
-            if !self.slow.is_empty() {
+            self.patience.forgive(|| {
                 let recent = self.replica.log.purge_point(self.bytes_usual / 4).unwrap_or(0);
-                self.slow = &self.slow & &self.laggards(recent);
-            }
+                laggards(&self.replica.view(), recent)
+            });
             let common = self.replica.log.purge_point(self.bytes_usual / 2);
             let common = common.filter(|point| *point <= self.replica.peers.common());
             if let Some(point) = common
@@ -70,7 +71,7 @@ impl MemoryTrimmer {
                 continue;
             };
             let (has_ended, late) = self.hold_writers(point).await;
-            self.slow.extend(late);
+            self.patience.record(late, &laggards(&self.replica.view(), point));
             if !has_ended {
                 // The follower starts over, and writers must not wait for it again at once.
                 point = self.replica.log.purge_point(limit / 2).unwrap_or(point);
@@ -111,15 +112,8 @@ impl MemoryTrimmer {
         if let Ok(ended) = timeout(timing.alive_within(), &mut waiting).await {
             return (ended.is_ok(), BTreeSet::new());
         }
-        let late = self.laggards(point);
+        let late = laggards(&self.replica.view(), point);
         (waiting.await.is_ok(), late)
-    }
-
-    /// The followers that lack entries up to `index`.
-    fn laggards(&self, index: u64) -> BTreeSet<ReplicaId> {
-        let view = self.replica.view();
-        let lacking = view.replicas().filter(|(id, matched)| *id != view.id() && *matched < index);
-        lacking.map(|(id, _)| id).collect()
     }
 
     /// Waits until all live followers have the entries up to `point`. Meanwhile, writers are slowed
@@ -148,7 +142,7 @@ impl MemoryTrimmer {
     /// Waits until every follower for which `counts` is true has the entries up to `index`.
     async fn caught_up(&self, index: u64, counts: impl Fn(&RaftView, ReplicaId) -> bool) {
         let mut changes = self.replica.watch();
-        let is_awaited = |id| self.needs(id, index) && !self.slow.contains(&id);
+        let is_awaited = |id| self.needs(id, index) && self.patience.waits_for(id);
         let has_index = |view: &RaftView| {
             index
                 <= slowest_matched(view, |id| id != view.id() && is_awaited(id) && counts(view, id))
@@ -247,6 +241,12 @@ async fn purge_behind(replica: &Replica, saved: Latest) -> Result<u64, Stopped> 
         replica.outrun_followers(point);
     }
     Ok(point)
+}
+
+/// The followers that lack entries up to `index`.
+fn laggards(view: &RaftView, index: u64) -> BTreeSet<ReplicaId> {
+    let lacking = view.replicas().filter(|(id, matched)| *id != view.id() && *matched < index);
+    lacking.map(|(id, _)| id).collect()
 }
 
 /// The lowest matched index of the replicas for which `counts` is true; `u64::MAX` on a node that

@@ -278,7 +278,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
                 bytes_usual: limits.memory_len_max,
                 bytes_max: limits.memory_bytes_max(&config.settings),
                 backpressure: Arc::clone(&lead.backpressure),
-                slow: Default::default(),
+                patience: Default::default(),
             };
             tasks.spawn(trimmer.run().boxed());
         }
