@@ -4,7 +4,7 @@ import concurrent.futures
 import shutil
 
 import cluster
-from browser import TIMEOUT_S
+from browser import TIMEOUT_S, SlowPage
 from responses import curl
 from sites import PASSWORD, STYLE, TOO_LARGE, Site, Tomcat, User, expect, visitor
 
@@ -13,6 +13,16 @@ LOCAL_MAX = 50
 
 def events(tomcat: Tomcat, user: User) -> str:
     return User().do(tomcat, f"events:{user.id}")
+
+
+def begin_unsaved(site: Site, steps: str) -> tuple[User, SlowPage]:
+    """Begins a page on `a`, whose changes up to its step `wait` are not stored yet.
+
+    The session comes from `b`. A page saves once more after its response has left, so an earlier
+    page on `a` could store those changes.
+    """
+    user = visitor(site.b)
+    return user, user.begin(site.a, steps)
 
 
 def a_page_reads_once_and_writes_at_most_once(site: Site) -> None:
@@ -74,8 +84,7 @@ def a_rotation_whose_delete_fails_keeps_the_login(site: Site) -> None:
 
 
 def a_failed_save_fails_the_pages_whose_changes_it_drops(site: Site) -> None:
-    user = visitor(site.a)
-    slow = user.begin(site.a, "set:a:1/wait/rotate")
+    user, slow = begin_unsaved(site, "set:a:1/wait/rotate")
     expect(user.visit(site.a, TOO_LARGE)[0], 500)
     expect(user.do(site.a, "get:a"), "null")
     expect(slow.finish()[0], 500)
@@ -157,8 +166,8 @@ def many_tabs_lose_no_change(site: Site) -> None:
 
 
 def the_later_save_wins_and_is_counted(site: Site) -> None:
-    user, before = visitor(site.a), int(User().do(site.a, "jmx:conflicts"))
-    slow = user.begin(site.a, "set:a:later/wait")
+    before = int(User().do(site.a, "jmx:conflicts"))
+    user, slow = begin_unsaved(site, "set:a:later/wait")
     user.do(site.b, "set:a:earlier")
     slow.finish()
     expect(user.do(site.b, "get:a"), "later")
