@@ -63,12 +63,15 @@ fn large_reads_are_served_and_cross_the_link_once() -> Result<()> {
 }
 
 /// Method: one value needs longer than the operation budget to cross a link of 10 Mbit/s: first
-/// the agent's link in both directions, then the links between the nodes.
+/// the agent's link in both directions, then the links between the nodes. The nodes have the
+/// timeouts that the known issues of docs/guarantees.md recommend for such links.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_transfer_that_makes_progress_outlasts_the_budget() -> Result<()> {
     let _alone = alone();
-    let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
+    let mut options = for_large_items();
+    options.server += " --heartbeat 100 --election-timeout 700..1000";
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
     let (value, host) = (Rng::new(1).bytes(3_500_000), bed.host_of(0));
     let mut client = bed.client(0)?;
     bed.hosts.set_link(host, Link::with_mbit(10))?;
