@@ -1,8 +1,8 @@
 //! `agent --move-from`: items leave an old memcached or Redis when a client first uses them.
 //!
 //! ```text
-//!   an old server has the key ──▶ lock ─▶ absent in the cluster? ─▶ get ─▶ add ─▶ unlock
-//!                                                  then delete on all old servers ◀──┘
+//!   an old server has the key ──▶ lock ─▶ absent in the cluster? ─▶ get ─▶ add ─▶ unlock, unawaited
+//!                                         delete on all old servers ◀──────┘
 //! ```
 //!
 //! Two rules keep an old value from coming back:
@@ -231,8 +231,7 @@ impl Migration {
             };
             // An add whose outcome is unknown keeps the lock until that expires.
             if let Some(cas) = locked.filter(|_| copied != Err(Unavailable::OutcomeUnknown)) {
-                let unlock = Delete { key: lock, cas: Some(cas), ..Delete::default() };
-                propose(agent, &Command::Delete(unlock)).await.map_err(not_done)?;
+                tokio::spawn(unlock(agent.clone(), lock.into(), cas));
             }
             return copied.map_err(not_done);
         }
@@ -334,6 +333,15 @@ pub(crate) async fn take_lock(agent: &Agent, key: &[u8]) -> Result<Option<CasUni
         Ok(None)
     } else {
         Err(Unavailable::NoRoomForOldItem)
+    }
+}
+
+/// Releases the lock of a move. No request waits for this commit: a lock that stays, at worst until
+/// it expires, delays only another move of an item that the cluster still lacks.
+async fn unlock(agent: Agent, key: Box<[u8]>, cas: CasUnique) {
+    let delete = Delete { key: &key, cas: Some(cas), ..Delete::default() };
+    if let Err(error) = propose(&agent, &Command::Delete(delete)).await {
+        tracing::debug!(?error, "--move-from: a lock is left to expire");
     }
 }
 
