@@ -51,6 +51,8 @@ struct Procedure {
     starts_released: bool,
     /// Whether the steps stop nodes. They begin with n1, which then is the leader.
     stops_nodes: bool,
+    /// Whether the agents get `--move-from`.
+    moves_on_demand: bool,
     /// The server on the first spare machine that holds the sessions at the start.
     old_server: Option<OldServer>,
     /// The cache entries at the start.
@@ -68,6 +70,7 @@ impl Procedure {
             site: Site::SMALL,
             starts_released: false,
             stops_nodes: false,
+            moves_on_demand: false,
             old_server: None,
             cache_mib: Site::SMALL.memory_mib,
             daily_mib: Site::SMALL.memory_mib / 2,
@@ -174,7 +177,10 @@ table! {
     restore: Procedure::of(copies::restore, 300),
     import_from_memcached: Procedure::of(copies::import, 3000).leaving(OldServer::RoomyMemcached),
     import_from_redis: Procedure::of(copies::import, 3000).leaving(OldServer::FullRedis),
-    move_from: Procedure::of(copies::move_on_demand, 1000).leaving(OldServer::FullMemcached),
+    move_from: Procedure {
+        moves_on_demand: true,
+        ..Procedure::of(copies::move_on_demand, 1000).leaving(OldServer::FullMemcached)
+    },
 }
 
 #[test]

@@ -79,7 +79,18 @@ impl Pair {
             );
         }
         outcome.completion.context("the procedure does not complete")?;
-        outcome.pauses.check_within(pause_max(self.trouble))
+        outcome.pauses.check_within(self.pause_max())
+    }
+
+    /// `docs/guarantees.md` has both exceptions as known issues: the moves of one connection wait
+    /// for each other, and the cache entries of a day overflow a narrow link.
+    fn pause_max(&self) -> Duration {
+        match self.trouble {
+            Some(Trouble::SlowDisks | Trouble::NarrowLink) if self.procedure.moves_on_demand => {
+                OPERATION_BUDGET
+            }
+            trouble => pause_max(trouble),
+        }
     }
 
     fn run(&self, steps: impl FnOnce(&Operator<'_>) -> Result<()>) -> Result<Outcome> {
@@ -90,7 +101,7 @@ impl Pair {
         // The short form has a partly optimized last release, which serves far fewer pages.
         let pace = if self.procedure.starts_released && quick() { 2 * PACE } else { PACE };
         let outcome = users.click_during(pace, || self.operate(&bed, &users, steps))?;
-        let is_prompt = outcome.pauses.are_within(pause_max(self.trouble));
+        let is_prompt = outcome.pauses.are_within(self.pause_max());
         if outcome.harm.is_empty() && outcome.completion.is_ok() && is_prompt {
             bed.finish()?;
         } else {
@@ -163,3 +174,4 @@ impl Outcome {
 pub(super) const PACE: Duration = Duration::from_millis(40);
 /// The pages for which a trouble outlasts the last step.
 pub(super) const PAGES_AFTERWARDS: usize = 10;
+const OPERATION_BUDGET: Duration = Duration::from_secs(2);
