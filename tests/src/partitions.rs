@@ -13,6 +13,7 @@
 use std::fs;
 use std::net::Ipv4Addr;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -240,7 +241,10 @@ impl Drop for Narrow {
 }
 
 fn iptables(words: &str) -> Result<()> {
-    // `-w` waits for the lock if another process is changing rules.
+    // With nftables, `-w` takes no lock. Two faults that end equal rules at once would then both
+    // delete the first, and one of them would fail.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     run("iptables", &format!("-w {words}"))
 }
 
