@@ -69,6 +69,9 @@ def wait_ready(port, nodes):
     began, visitor = time.monotonic(), Visitor(port)
     while True:
         try:
+            # HAProxy alternates between the servers. With one click per pause, this visitor would
+            # take turns with the other one, and always reach the same server.
+            visitor.click()
             visitor.click()
         except (OSError, ValueError, http.client.HTTPException) as error:
             visitor.faults = [repr(error)]
