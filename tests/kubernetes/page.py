@@ -23,7 +23,7 @@ from terminal import serve_exec
 # Kubernetes deletes the pods of a deleted machine after up to 80 seconds.
 WAIT_S = 120
 LINES_SHOWN = 4
-OLD, NEW = "raftcached", "registry.example/raftcached:0.5.0"
+OLD, NEW = "raftcached", "registry.example/raftcached:0.6.0"
 
 
 def shell(command: str, keys: str = "") -> str:
