@@ -177,7 +177,7 @@ pub struct AppendReply {
     /// not reported, and this reply grants no read lease.
     #[prost(uint32, tag = "5")]
     pub lease_ms: u32,
-    /// The replica has read `next_ms`, and begins no election before that has passed.
+    /// The replica has read `next_ms`, and begins no election before that has passed. For 0.5.0.
     #[prost(bool, tag = "6")]
     pub awaits_next: bool,
     /// The replica's cluster time; 0: unknown.
@@ -216,9 +216,6 @@ pub struct VoteRequest {
     pub vote: ::core::option::Option<Vote>,
     #[prost(message, optional, tag = "2")]
     pub last_log_id: ::core::option::Option<LogId>,
-    /// The leader itself asked for this election. Versions before 0.5 know only this field.
-    #[prost(bool, tag = "3")]
-    pub leadership_transfer: bool,
     /// Cluster time in milliseconds at which the request was sent; 0: the candidate does not say.
     #[prost(uint64, tag = "4")]
     pub clock: u64,
@@ -682,7 +679,7 @@ pub mod forward_request {
         #[prost(uint64, tag = "2")]
         Barrier(u64),
         /// The next bytes of a large batch that has no number yet. Other requests may pass between the
-        /// parts. Since version 4.
+        /// parts.
         #[prost(message, tag = "4")]
         Part(super::UploadPart),
         /// The header that turns the uploaded parts into a batch, in place of their first bytes.
@@ -717,13 +714,13 @@ pub mod forward_reply {
         /// A part has arrived. The last part is confirmed when the log has room for the batch.
         #[prost(bool, tag = "3")]
         PartReceived(bool),
-        /// The sender's requests wait behind bytes that are moving. Since version 4.
+        /// The sender's requests wait behind bytes that are moving.
         #[prost(bool, tag = "4")]
         Progress(bool),
-        /// The leader's cluster time in milliseconds, every few seconds. Since version 5.
+        /// The leader's cluster time in milliseconds, every few seconds.
         #[prost(uint64, tag = "5")]
         Clock(u64),
-        /// For agents and nodes of other clusters. Since version 6.
+        /// For agents and nodes of other clusters.
         #[prost(message, tag = "6")]
         Probe(super::Probe),
     }
@@ -753,12 +750,12 @@ pub struct BatchReply {
     /// The batch's number, as in its body.
     #[prost(uint64, tag = "1")]
     pub seq: u64,
-    /// This copy of the batch was not appended, because too many disks are full. `result` is then only
-    /// for senders that do not know this field.
+    /// This copy of the batch was not appended, because too many disks are full. `result` must be set
+    /// all the same, and has no meaning.
     #[prost(bool, tag = "7")]
     pub no_space: bool,
     /// For each command, the size of the item that it has rewritten, from which an agent learns what
-    /// its clients cost. Empty if all these items are small, or the leader is older than 0.4.
+    /// its clients cost. Empty if all these items are small.
     #[prost(uint64, repeated, tag = "8")]
     pub item_bytes: ::prost::alloc::vec::Vec<u64>,
     /// The bytes per second that each client connection may write while a replica catches up; 0: any.
@@ -784,7 +781,7 @@ pub mod batch_reply {
         #[prost(bool, tag = "5")]
         Retry(bool),
         /// The outcomes hold too many items to send them: the sender of the batch finds them itself once
-        /// it has applied the log up to this index. Since version 2.
+        /// it has applied the log up to this index.
         #[prost(uint64, tag = "6")]
         AppliedAt(u64),
     }
@@ -1211,7 +1208,7 @@ pub struct ReadRequest {
     #[prost(uint32, repeated, tag = "2")]
     pub looks: ::prost::alloc::vec::Vec<u32>,
     /// The number of keys of each client, in the order of `keys`. If empty, all keys are of one client,
-    /// and `share` has no effect. Since version 4.
+    /// and `share` has no effect.
     #[prost(uint32, repeated, tag = "3")]
     pub key_counts: ::prost::alloc::vec::Vec<u32>,
     /// The bytes of items that one client may get. Its other keys are skipped.
@@ -1324,7 +1321,7 @@ pub const TRANSFER_LEADER: Call<TransferLeaderRequest, TransferLeaderReply> = Ca
 pub const INSTALL_SNAPSHOT: Call<SnapshotPart, SnapshotReply> = Call::new(
     "/raftcached.peer.v1.Raft/InstallSnapshot",
 );
-/// Measures how prompt a voter is. A node of an earlier version does not know the call.
+/// Measures how prompt a voter is.
 pub const CHECK: Call<CheckRequest, CheckReply> = Call::new(
     "/raftcached.peer.v1.Raft/Check",
 );

@@ -71,7 +71,5 @@ pub(super) const PAUSE_MAX: Duration = Duration::from_millis(800);
 /// Shorter than `Timing::listening`, so that a shard that comes back empty is called before it
 /// serves.
 pub(super) const PAUSE_MAX_OF_SHARDS: Duration = Duration::from_millis(400);
-/// The same for the nodes of versions 0.1 and 0.2, which listen for 170 ms.
-pub(super) const PAUSE_MAX_OF_OLD_SHARDS: Duration = Duration::from_millis(100);
 /// Longer than the longest pause, and than an attempt with the default timeouts.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(5);

@@ -134,9 +134,7 @@ impl Driver {
                 let channels = forward().channels;
                 let open = async move {
                     let exchange = channels.read(&replica).await.ok()?;
-                    let takes_pipelines = exchange.metadata().contains_key(Greeting::PIPELINES);
-                    let greeting = Greeting { takes_pipelines, ..Greeting::default() };
-                    Some((Slot::Read(Box::new(exchange)), greeting))
+                    Some((Slot::Read(Box::new(exchange)), Greeting::default()))
                 };
                 self.streams.push((id, Slot::Opening(open.boxed())));
             }

@@ -143,7 +143,7 @@ impl Lookout {
         for node in &mut nodes.all {
             let at = view.members.iter().filter(|(_, it)| view.contact_of(it) == node.contact);
             // A node that has lost its memory is a member twice for a while.
-            let answers = |id: &ReplicaId| node.speaks.is_some_and(|(own, _)| own == *id);
+            let answers = |id: &ReplicaId| node.replica == Some(*id);
             let member = at.max_by_key(|(id, _)| (answers(id), **id == view.leader));
             node.member = member.map(|(_, member)| member.clone());
             node.peer = member.filter(|_| is_allowed).map(|(id, it)| Arc::new(view.peer(*id, it)));
@@ -181,7 +181,7 @@ impl Lookout {
         let Some((key, Some(asked_at))) = node.map(|node| (node.key, node.asked_at)) else {
             return;
         };
-        let speaks = reply.as_ref().ok().map(|reply| (reply.id, reply.protocol));
+        let replica = reply.as_ref().ok().map(|reply| reply.id);
         let member = reply.as_ref().ok().and_then(|reply| reply.member.as_ref());
         let (cluster, name) = member.map(|it| (it.cluster, it.name.clone())).unzip();
         let (health, why) = match reply {
@@ -201,7 +201,7 @@ impl Lookout {
             self.news_at = outside.now;
         }
         let Some(node) = outside.nodes.get(key) else { return };
-        (node.is_asked, node.speaks) = (false, speaks.or(node.speaks));
+        (node.is_asked, node.replica) = (false, replica.or(node.replica));
         node.answerer = name.filter(|_| is_member).or(node.answerer.take());
         node.took = outside.now - asked_at;
         let has_failed = health == NodeHealth::Silent;

@@ -7,9 +7,8 @@ use tokio::time::Instant;
 use transport::forward::stream::Route;
 use transport::peer::leader::Leader;
 use transport::peer::member::{Member, Peer, ReplicaId};
-use transport::peer::version::Versions;
 
-use super::backoff::{Backoff, PAUSE_MAX, PAUSE_MAX_OF_OLD_SHARDS, PAUSE_MAX_OF_SHARDS, Pauses};
+use super::backoff::{Backoff, PAUSE_MAX, PAUSE_MAX_OF_SHARDS, Pauses};
 use super::health::NodeHealth;
 
 /// An address, and the node that must answer there, if it is known.
@@ -55,8 +54,8 @@ pub(super) struct Node {
     pub(super) is_doubted: bool,
     /// Whether the node should get a report that is newer than that poll.
     pub(super) lacks_report: bool,
-    /// The id and the newest peer protocol of the last reply; 0 for a protocol before 5.
-    pub(super) speaks: Option<(ReplicaId, u32)>,
+    /// The replica that has sent the last reply.
+    pub(super) replica: Option<ReplicaId>,
 }
 
 /// The result of a poll.
@@ -164,15 +163,11 @@ impl Nodes {
         }
     }
 
-    /// Whether only one node is known, or at least half of the members are silent. One is enough
-    /// while some member is too old for detours.
+    /// Whether only one node is known, or at least half of the members are silent.
     pub(super) fn are_few(&self) -> bool {
         let members = self.all.iter().filter(|node| node.peer.is_some());
         let silent = members.clone().filter(|it| it.health() == Some(NodeHealth::Silent)).count();
-        let is_old = |it: &Node| it.speaks.is_some_and(|(_, protocol)| protocol < Versions::RELAYS);
-        self.all.len() == 1
-            || silent != 0 && members.clone().any(is_old)
-            || 1 < silent && members.count() <= 2 * silent
+        self.all.len() == 1 || 1 < silent && members.count() <= 2 * silent
     }
 
     /// The follower whose polls keep to the budget while all nodes are silent. Agents pick different
@@ -195,11 +190,8 @@ impl Nodes {
         // While one member answers, the shard has not been lost, and the others can wait.
         let has_map = |node: &Node| node.said.as_ref().is_some_and(|said| said.is_member);
         let may_wait = || node.health() == Some(NodeHealth::Silent) && self.all.iter().any(has_map);
-        let longest = match node.speaks {
-            _ if !self.is_shard || may_wait() => self.longest_pause,
-            Some((_, 0)) => PAUSE_MAX_OF_OLD_SHARDS,
-            Some(_) | None => PAUSE_MAX_OF_SHARDS,
-        };
+        let longest =
+            if !self.is_shard || may_wait() { self.longest_pause } else { PAUSE_MAX_OF_SHARDS };
         Pauses { longest, is_idle }
     }
 
@@ -259,11 +251,7 @@ impl Nodes {
                         && since + patience + grace <= said.asked_at
                 })
             };
-            let relays =
-                |node: &Node| node.speaks.is_some_and(|(_, protocol)| Versions::RELAYS <= protocol);
-            let able = self
-                .replicas()
-                .filter(|(node, _)| node.key != leader.key && relays(node) && follows(node));
+            let able = self.replicas().filter(|(node, _)| node.key != leader.key && follows(node));
             let able = able.filter(|(it, _)| it.blocked_since.is_none() || Some(it.key) == in_use);
             able.min_by_key(|(node, _)| (Some(node.key) != in_use, self.due(node, false, now)))
         });

@@ -70,8 +70,8 @@ impl Reads {
 
     pub(super) fn handle(&mut self, id: StreamId, event: StreamEvent, outside: &mut Outside) {
         match event {
-            StreamEvent::Opened(greeting) => {
-                let number = self.streams.opened(id, greeting.takes_pipelines, outside.now);
+            StreamEvent::Opened(_) => {
+                let number = self.streams.opened(id, outside.now);
                 if let Some(request) = self.under_way.iter().find(|it| Some(it.number) == number) {
                     outside.actions.push_back(Action::Read(id, request.message.clone()));
                 }

@@ -56,7 +56,6 @@ struct Script {
     has_dns: bool,
     /// The cluster in which the nodes are.
     cluster: u64,
-    takes_pipelines: bool,
     /// The status of each node, apart from its identity.
     status: pb::StatusReply,
     batcher: Arc<Batcher>,
@@ -145,14 +144,7 @@ impl Script {
             advertised: Node::Up,
             has_dns: true,
             cluster: CLUSTER,
-            takes_pipelines: true,
-            status: pb::StatusReply {
-                term: 1,
-                leader: 1,
-                protocol: 5,
-                members,
-                ..Default::default()
-            },
+            status: pb::StatusReply { term: 1, leader: 1, members, ..Default::default() },
             batcher: Arc::new(Batcher::new(timing.budget)),
             fetcher: Arc::default(),
             sought: Arc::new(Mutex::new(Sought { given: vec!["n2".into()], ..Sought::default() })),
@@ -246,11 +238,7 @@ impl Script {
             self.connections.push(self.now);
             self.streams.push((stream, id));
         }
-        let greeting = Greeting {
-            clock: Some(UnixMillis(1_000_000)),
-            takes_uploads: true,
-            takes_pipelines: self.takes_pipelines,
-        };
+        let greeting = Greeting { clock: Some(UnixMillis(1_000_000)) };
         let [opened, broken] = [StreamEvent::Opened(greeting), StreamEvent::Broken]
             .map(|it| Event::Stream(stream, it));
         self.call(self.state(id), opened, broken, Timing::default().overloaded_call())

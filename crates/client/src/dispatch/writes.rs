@@ -52,9 +52,8 @@ pub(super) struct Batches {
     large: Option<OpenBatch>,
     uploader: Uploader,
     pub(super) line: Line,
-    /// The clock of the leader at the other end of `line`, and whether it takes uploads.
+    /// The clock of the leader at the other end of `line`.
     clock: LeaderClock,
-    takes_uploads: bool,
     /// When the newest batch was numbered, and for which cluster.
     numbered_at: Instant,
     numbered_for: u64,
@@ -105,7 +104,6 @@ impl Batches {
             uploader: Uploader::default(),
             line: Line::default(),
             clock: LeaderClock::default(),
-            takes_uploads: false,
             numbered_at: now,
             numbered_for: 0,
             blocked_since: None,
@@ -126,8 +124,7 @@ impl Batches {
                 self.refusals.note_resending(self.next_seq);
                 // Each batch gets one verdict, and only after this stream has carried all of it.
                 (self.uploader, self.clock) = Default::default();
-                (self.unsent_count, self.takes_uploads) =
-                    (self.in_flight.len(), greeting.takes_uploads);
+                self.unsent_count = self.in_flight.len();
                 greeting.clock.into_iter().for_each(|said| self.clock.hear(said, now));
             }
             StreamEvent::Reply(Reply::Batch { seq, verdict, item_bytes, write_rate }) => {

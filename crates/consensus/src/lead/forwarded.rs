@@ -17,7 +17,6 @@ use tokio::time::{Duration, Instant, MissedTickBehavior, interval, interval_at};
 use transport::env::flow::{DISPATCHES_MAX, PROGRESS_EVERY};
 use transport::forward::message::{Reply, Request, Verdict, check_batch};
 use transport::forward::stream::{LeadersEnd, Sender};
-use transport::peer::version::Versions;
 
 use crate::lead::Lead;
 use crate::lead::upload::Upload;
@@ -45,11 +44,10 @@ impl ForwardedStream {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut clock = interval_at(Instant::now() + CLOCK_EVERY, CLOCK_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let Sender { id, protocol, finds_outcomes, .. } = self.end.sender;
+        let Sender { id, finds_outcomes, .. } = self.end.sender;
         let is_remote = id != self.lead.replica.channels.identity.id;
-        let needs_clock = is_remote && Versions::RELAYS <= protocol;
         let leading = Arc::clone(&self.lead.replica.leading);
-        let is_guest = is_remote && !finds_outcomes && Versions::PROBES <= protocol;
+        let is_guest = is_remote && !finds_outcomes;
         let listed = is_guest.then(|| leading.guests.list(&self.end.replies));
         loop {
             let has_room = self.pending.len() < PENDING_MAX;
@@ -58,7 +56,7 @@ impl ForwardedStream {
                 Some(reply) = self.pending.next() => Some(reply),
                 () = self.upload.turn() => Some(Reply::PartReceived),
                 _ = ticks.tick(), if is_busy => self.tick(),
-                _ = clock.tick(), if needs_clock => Some(Reply::Clock(self.lead.replica.clock.now())),
+                _ = clock.tick(), if is_remote => Some(Reply::Clock(self.lead.replica.clock.now())),
                 request = self.end.requests.next(), if has_room => match request? {
                     Request::Batch { seq, body, until } => {
                         self.batch(seq, body, until, None);
@@ -98,8 +96,7 @@ impl ForwardedStream {
         self.upload.expire_turn();
         let sources = [&self.lead.progress, &self.lead.replica.leading.streams.progress];
         let moves = sources.iter().any(|it| it.is_within(PROGRESS_EVERY * 3 / 2, Instant::now()));
-        (moves && Versions::REPORTS <= self.end.sender.protocol && self.can_commit())
-            .then_some(Reply::Progress)
+        (moves && self.can_commit()).then_some(Reply::Progress)
     }
 
     fn batch(

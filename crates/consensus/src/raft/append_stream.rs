@@ -84,7 +84,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         };
         messages.into_iter().for_each(|message| exchange.send(message));
         let input = Some(input);
-        let stall = Stall::new(network.channels.timing.stalled(), exchange.reports_progress());
+        let stall = Stall::new(network.channels.timing.stalled());
         let stream = Self { network, target, registration, window, lag, stall, input, exchange };
         Ok(Box::new(stream))
     }

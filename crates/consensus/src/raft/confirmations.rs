@@ -29,19 +29,9 @@ use crate::raft::types::{LeaderId, LogId, Metrics};
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
     last: Mutex<BTreeMap<ReplicaId, Message>>,
-    /// The last promise of each follower.
-    promises: Mutex<BTreeMap<ReplicaId, Promise>>,
+    /// For how long each follower votes for no other candidate after it has accepted a message.
+    promises: Mutex<BTreeMap<ReplicaId, Duration>>,
     changed: Notify,
-}
-
-/// A follower's promise when it accepts a message.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Promise {
-    /// The time for which the follower votes for no other candidate.
-    pub(crate) lease: Duration,
-    /// Whether the follower begins no election before the next message is due. Earlier versions do
-    /// not know when that is.
-    pub(crate) awaits_next: bool,
 }
 
 /// An append: the leader that sent it, and the time.
@@ -60,8 +50,8 @@ impl Message {
 
 impl Confirmations {
     /// Notes that `follower` has accepted `message`.
-    pub(crate) fn confirm(&self, follower: ReplicaId, message: Message, promise: Promise) {
-        self.promises.lock().insert(follower, promise);
+    pub(crate) fn confirm(&self, follower: ReplicaId, message: Message, lease: Duration) {
+        self.promises.lock().insert(follower, lease);
         let mut last = self.last.lock();
         last.retain(|_, known| message.leader <= known.leader);
         let known = last.entry(follower).or_insert(message);
@@ -77,7 +67,7 @@ impl Confirmations {
     pub(crate) fn lease(&self, metrics: &Metrics, own: Duration) -> Duration {
         let promises = self.promises.lock();
         let voters = metrics.membership_config.membership().voter_ids();
-        let granted = voters.filter_map(|id| promises.get(&id)).map(|promise| promise.lease).min();
+        let granted = voters.filter_map(|id| promises.get(&id)).copied().min();
         granted.map_or(own, |lease| lease.min(own))
     }
 
@@ -85,12 +75,7 @@ impl Confirmations {
     pub(crate) fn longest_lease(&self, metrics: &Metrics) -> Duration {
         let promises = self.promises.lock();
         let voters = metrics.membership_config.membership().voter_ids();
-        voters.filter_map(|id| promises.get(&id)).map(|it| it.lease).max().unwrap_or_default()
-    }
-
-    /// Whether `follower` waits for the announced heartbeat interval before it begins an election.
-    pub(crate) fn awaits_next(&self, follower: ReplicaId) -> bool {
-        self.promises.lock().get(&follower).is_some_and(|promise| promise.awaits_next)
+        voters.filter_map(|id| promises.get(&id)).copied().max().unwrap_or_default()
     }
 
     /// Whether `follower` has accepted a message that was sent within `limit`.
@@ -149,7 +134,7 @@ mod tests {
     use super::*;
     use crate::raft::types::{LogId, Membership, StoredMembership, Vote};
 
-    const PROMISE: Promise = Promise { lease: Duration::from_millis(75), awaits_next: true };
+    const LEASE: Duration = Duration::from_millis(75);
 
     fn message(term: u64, sent_at: Instant) -> Message {
         Message { leader: LeaderId { term, node_id: 1 }, sent_at }
@@ -179,9 +164,9 @@ mod tests {
         metrics.last_applied = Some(LogId::new(leader, 7));
         metrics.membership_config = Arc::new(StoredMembership::new(None, membership));
         let confirmations = Confirmations::default();
-        confirmations.confirm(4, message(3, begin), PROMISE);
+        confirmations.confirm(4, message(3, begin), LEASE);
         assert_eq!(confirmations.quorum(&metrics, begin), None, "a majority of the new ones only");
-        confirmations.confirm(3, message(3, begin), PROMISE);
+        confirmations.confirm(3, message(3, begin), LEASE);
         assert_eq!(confirmations.quorum(&metrics, begin), Some(begin));
     }
 
@@ -189,10 +174,10 @@ mod tests {
     fn what_another_leader_sent_confirms_nobody() {
         let begin = Instant::now();
         let confirmations = Confirmations::default();
-        confirmations.confirm(7, message(2, begin), PROMISE);
-        confirmations.confirm(8, message(3, begin), PROMISE);
+        confirmations.confirm(7, message(2, begin), LEASE);
+        confirmations.confirm(8, message(3, begin), LEASE);
         assert_eq!(confirmations.last.lock().keys().copied().collect::<Vec<_>>(), [8]);
-        confirmations.confirm(8, message(2, begin + Duration::from_secs(1)), PROMISE);
+        confirmations.confirm(8, message(2, begin + Duration::from_secs(1)), LEASE);
         assert_eq!(confirmations.last.lock()[&8].leader.term, 3);
     }
 }

@@ -145,7 +145,7 @@ pub(crate) fn append_result_from(from: pb::AppendReply) -> Result<AppendAnswer> 
     use pb::append_reply::Result as R;
     Ok(match required(from.result, "result")? {
         R::Matched(matched) => Ok(log_id_option_from(matched.log_id)?),
-        // `probe` finds the end of a log without hints, which earlier versions do not send.
+        // `probe` finds the end of a log without hints, which no message carries.
         R::Conflict(id) => Err(AppendError::Conflict { log_id: log_id_from(id)?, hint: None }),
         R::Higher(vote) => Err(AppendError::HigherVote(vote_from(Some(vote))?)),
     })
@@ -159,7 +159,6 @@ pub(crate) fn vote_request_to(
         clock: clock.0,
         vote: Some(vote_to(&from.vote)),
         last_log_id: log_id_option_to(from.last_log_id.as_ref()),
-        leadership_transfer: from.leadership_transfer_from.is_some(),
         transfer_from: from.leadership_transfer_from.as_ref().map(vote_to),
     }
 }

@@ -33,7 +33,7 @@ use transport::peer::member::{InvalidMessage, Member, ReplicaId};
 
 use crate::raft::append_stream::AppendStream;
 use crate::raft::catch_up::Floor;
-use crate::raft::confirmations::{Message, Promise};
+use crate::raft::confirmations::Message;
 use crate::raft::convert;
 use crate::raft::disk_space::DiskSpace;
 use crate::raft::heartbeats::Heartbeats;
@@ -99,7 +99,6 @@ impl Network {
     ) -> AppendResult {
         let (is_short, clock, boots) = (reply.short_of_space, UnixMillis(reply.clock), reply.boots);
         let lease = Duration::from_millis(reply.lease_ms.into());
-        let promise = Promise { lease, awaits_next: reply.awaits_next };
         let result = convert::append_result_from(reply).map_err(invalid)?;
         // A follower whose log does not match yet has accepted the leader all the same.
         if !matches!(result, Err(AppendError::HigherVote(_)))
@@ -113,7 +112,7 @@ impl Network {
             if let Some(ahead) = ahead {
                 tracing::warn!(?ahead, "this node's clock was ahead: adopting a follower's time");
             }
-            self.leading.confirmations.confirm(from, answered, promise);
+            self.leading.confirmations.confirm(from, answered, lease);
         }
         Ok(result)
     }
@@ -315,10 +314,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let request = convert::vote_request_to(&request, self.network.clock.for_peers());
         let request = self.envelope().wrap(request);
         let channel = self.channel(Traffic::Urgent)?;
-        self.network.peers.edit(self.target, |record| record.owes_vote = true);
-        let reply = within(limit, pb::VOTE.ask(channel, request)).await;
-        self.network.peers.edit(self.target, |record| record.owes_vote = false);
-        let reply = reply?.map_err(refused)?;
+        let reply = within(limit, pb::VOTE.ask(channel, request)).await?.map_err(refused)?;
         self.network.clock.hear_voter(UnixMillis(reply.clock));
         convert::vote_reply_from(reply).map_err(invalid)
     }
@@ -328,10 +324,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        // The next term would make that vote worthless. Voters before 0.5 do not refuse by themselves.
-        if self.network.peers.get(self.target).owes_vote && !Canary::VoteOvertaken.is_planted() {
-            return Err(refused(Status::unavailable("its vote is still on its way")));
-        }
         let limit = self.network.channels.timing.late();
         self.network.patience.note_ballot();
         let request = self

@@ -366,11 +366,8 @@ impl Replica {
     /// because a leader that misses a member must notice soon whether it still has a quorum.
     pub fn set_pace(&self, view: &RaftView) {
         let Self { leading, peers, timing, .. } = self;
-        let would_wait = |id| {
-            id == view.id()
-                || leading.confirmations.awaits_next(id)
-                    && peers.get(id).answered_within(timing.alive_within())
-        };
+        let would_wait =
+            |id| id == view.id() || peers.get(id).answered_within(timing.alive_within());
         let all_would_wait = view.members().all(|(id, _)| would_wait(id))
             // The rate of a catch-up follows the heartbeats.
             && !leading.catch_ups.is_under_way();

@@ -137,15 +137,11 @@ impl RaftService {
     /// Answers a candidate's request for a vote.
     pub async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<pb::VoteReply, Status> {
         let from = caller(&request)?;
-        let pb::VoteRequest { clock, leadership_transfer, .. } = *request.get_ref();
+        let is_late = self.is_late(request.get_ref().clock);
         let mut request = convert::vote_request_from(request.into_inner())?;
         self.votes_of(from).check(&request.vote)?;
-        // Versions before 0.5 do not name the leader that has asked them. It led the term before.
-        let own = self.own_vote();
-        let succeeds = leadership_transfer && own.leader_id.term + 1 == request.vote.leader_id.term;
-        let asked_by = request.leadership_transfer_from.or(succeeds.then_some(own));
         // A late request is treated as that of any other candidate, so the lease counts.
-        request.leadership_transfer_from = asked_by.filter(|_| !self.is_late(clock));
+        request.leadership_transfer_from.take_if(|_| is_late);
         if request.leadership_transfer_from.is_some()
             && !self.replica.view().voters().contains(&from)
         {

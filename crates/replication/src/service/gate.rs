@@ -56,15 +56,6 @@ impl Gate {
                 let install = |it| raft.install_snapshot(it);
                 pb::INSTALL_SNAPSHOT.reply_to_all(request, LARGE_LEN_MAX, install).await
             }
-            path if path == pb::FORWARD.path => {
-                pb::FORWARD.reply_to_all(request, LARGE_LEN_MAX, |it| cluster.forward(it)).await
-            }
-            path if path == pb::READ.path => {
-                pb::READ.reply_to_all(request, small, |it| cluster.read(it)).await
-            }
-            path if path == pb::LIST.path => {
-                pb::LIST.reply_to_all(request, small, |it| cluster.list(it)).await
-            }
             path if path == pb::PRE_VOTE.path => {
                 pb::PRE_VOTE.reply(request, small, |it| raft.pre_vote(it)).await
             }
@@ -117,7 +108,7 @@ impl Gate {
         let Self { raft, cluster, .. } = &self;
         match (call.path.as_str(), leader) {
             (_, Some(leader)) => cluster.relay(call, &leader).await,
-            (path, _) if path == pb::FORWARD.path => cluster.forward_own(call, LARGE_LEN_MAX),
+            (path, _) if path == pb::FORWARD.path => cluster.forward(call, LARGE_LEN_MAX),
             (path, _) if path == pb::APPEND.path => {
                 let (requests, replies) = call.split(LARGE_LEN_MAX);
                 replies.send_all(raft.append(requests).await).await;

@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::ReplicaId;
-use transport::peer::version::Versions;
 
 use self::fleet::{AgentRecord, WARNING_FOR};
 pub use self::fleet::{AgentTrouble, SilentAgent};
@@ -46,15 +45,13 @@ struct Report {
     /// As it was at `at`.
     record: AgentRecord,
     at: Instant,
-    /// The newest version of the peer protocol that the agent speaks.
-    protocol: u32,
     requests: Meter,
     failures: Meter,
 }
 
 impl Agents {
     /// Notes a call with `report` as in [`pb::StatusRequest::agent`].
-    pub(crate) fn note(&self, address: IpAddr, protocol: u32, report: &str) {
+    pub(crate) fn note(&self, address: IpAddr, report: &str) {
         let address = address.to_canonical().to_string();
         let status = match serde_json::from_str::<AgentStatus>(report) {
             Ok(said) => AgentStatus {
@@ -74,11 +71,10 @@ impl Agents {
                 address,
                 ..said
             },
-            // A caller of this release without a report is a node of another cluster.
-            Err(_) if Versions::REPORTS <= protocol => return,
-            Err(_) => AgentStatus { name: address.clone(), address, ..AgentStatus::default() },
+            // A caller without a report is a node of another cluster.
+            Err(_) => return,
         };
-        self.0.lock().note(status, protocol);
+        self.0.lock().note(status);
     }
 
     /// Takes the requests that each member has served itself so far.
@@ -161,14 +157,6 @@ impl Agents {
     pub(crate) fn without_call_since(&self, time: Instant) -> Option<String> {
         self.0.lock().live().find(|it| it.at < time).map(|it| it.record.status.name.clone())
     }
-
-    /// The addresses of some agents that cannot follow a map of the keys.
-    pub(super) fn without_maps(&self) -> Vec<String> {
-        let agents = self.0.lock();
-        // Every poll comes here, and `is_live` reads the clock.
-        let old = agents.reports.values().filter(|it| it.protocol < Versions::MAPS && it.is_live());
-        old.take(OLD_AGENTS_MAX).map(|report| report.record.status.address.clone()).collect()
-    }
 }
 
 impl Table {
@@ -176,7 +164,7 @@ impl Table {
         self.reports.values().filter(|report| report.is_live())
     }
 
-    fn note(&mut self, status: AgentStatus, protocol: u32) {
+    fn note(&mut self, status: AgentStatus) {
         let key = key_of(&status);
         let known = self.reports.get(&key);
         let same = known.filter(|it| it.record.status.instance == status.instance);
@@ -202,7 +190,7 @@ impl Table {
             ..AgentRecord::default()
         };
         if self.reports.len() < AGENTS_MAX || self.reports.contains_key(&key) {
-            self.reports.insert(key, Report { protocol, requests, failures, ..Report::of(record) });
+            self.reports.insert(key, Report { requests, failures, ..Report::of(record) });
         }
     }
 
@@ -235,8 +223,8 @@ impl Table {
 
 impl Report {
     fn of(record: AgentRecord) -> Self {
-        let (protocol, requests, failures) = Default::default();
-        Self { record, at: Instant::now(), protocol, requests, failures }
+        let (requests, failures) = Default::default();
+        Self { record, at: Instant::now(), requests, failures }
     }
 
     fn age(&self) -> Duration {
@@ -292,8 +280,6 @@ const WORDS_MAX: usize = 256;
 const WORD_LEN_MAX: usize = 32;
 /// Nine host names of the greatest length, with their ports.
 const PEERS_LEN_MAX: usize = 9 * 260;
-/// Enough addresses for one message to the operator.
-const OLD_AGENTS_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests;

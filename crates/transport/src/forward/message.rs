@@ -166,12 +166,9 @@ impl From<Reply> for pb::ForwardReply {
                         outcomes.encode(&mut bytes);
                         R::Outcomes(bytes.into())
                     }
-                    // Both results make a sender of version 0.1 fail the batch at once. Its reads may
-                    // wait for an empty batch, which it only sends as the first of an epoch.
-                    Verdict::NoSpace if seq == 1 => R::NextSeq(0),
-                    Verdict::NoSpace | Verdict::Forgotten => R::Forgotten(true),
+                    Verdict::Forgotten => R::Forgotten(true),
                     Verdict::Gap { next_seq } => R::NextSeq(next_seq),
-                    Verdict::Retry => R::Retry(true),
+                    Verdict::Retry | Verdict::NoSpace => R::Retry(true),
                     Verdict::ReadLocally { index } => R::AppliedAt(index),
                 };
                 What::Batch(pb::BatchReply {

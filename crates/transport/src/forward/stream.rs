@@ -17,7 +17,6 @@ use crate::peer::channels::{Channels, read_clock};
 use crate::peer::exchange::{Exchange, Heard};
 use crate::peer::leader::Leader;
 use crate::peer::member::{Peer, ReplicaId};
-use crate::peer::version::Versions;
 
 /// Opens streams to the leader; cheap to clone.
 #[derive(Clone)]
@@ -42,14 +41,11 @@ pub struct Route {
 pub struct Greeting {
     /// Its cluster time, if another process leads and knows it.
     pub clock: Option<UnixMillis>,
-    /// Whether it knows [`Request::Part`].
-    pub takes_uploads: bool,
-    /// Whether it works on several requests of the stream at once.
-    pub takes_pipelines: bool,
 }
 
 impl Greeting {
-    /// The header with which a stream of reads says that it takes pipelines.
+    /// The header with which a stream of reads says that it takes pipelines. Agents of 0.5.0 send
+    /// one read at a time without it.
     pub const PIPELINES: &str = "raftcached-pipelines";
 }
 
@@ -78,8 +74,6 @@ pub struct LeadersEnd {
 pub struct Sender {
     /// Its id, which is the origin of its batches.
     pub id: ReplicaId,
-    /// The newest version of the peer protocol that it speaks.
-    pub protocol: u32,
     /// Whether it has a replica in which it finds the outcomes of a batch. Otherwise, outcomes are
     /// sent, however large they are.
     pub finds_outcomes: bool,
@@ -93,20 +87,12 @@ impl Forward {
         let link = &self.channels.leader_link;
         let (ends, greeting) = match &route.to {
             Leader::Nobody => return None,
-            Leader::Me => (
-                self.open_here(),
-                Greeting { clock: None, takes_uploads: true, takes_pipelines: true },
-            ),
+            Leader::Me => (self.open_here(), Greeting::default()),
             Leader::Peer(leader) => {
                 let at = &route.via.as_ref().unwrap_or(leader).member;
                 let opened = self.channels.forward(leader.id, at).await;
                 let exchange = opened.inspect_err(|why| link.fail(&leader.member, why)).ok()?;
-                let takes_uploads = exchange.reports_progress();
-                let greeting = Greeting {
-                    clock: read_clock(exchange.metadata()),
-                    takes_uploads,
-                    takes_pipelines: true,
-                };
+                let greeting = Greeting { clock: read_clock(exchange.metadata()) };
                 (Ends::Elsewhere(Box::new(exchange)), greeting)
             }
         };
@@ -117,8 +103,8 @@ impl Forward {
     fn open_here(&self) -> Ends {
         let (requests, outbound) = mpsc::unbounded_channel();
         let (replies, inbound) = mpsc::channel(REPLIES_MAX);
-        let (id, protocol) = (self.channels.identity.id, Versions::OURS.max);
-        let sender = Sender { id, protocol, finds_outcomes: false, is_restricted: false };
+        let id = self.channels.identity.id;
+        let sender = Sender { id, finds_outcomes: false, is_restricted: false };
         let outbound = UnboundedReceiverStream::new(outbound).boxed();
         let serving = (self.serve_here)(LeadersEnd { requests: outbound, replies, sender });
         Ends::Here(requests, inbound, serving)

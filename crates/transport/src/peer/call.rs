@@ -31,7 +31,8 @@ pub struct Call<Q, R> {
 }
 
 impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> {
-    pub(crate) const fn new(path: &'static str) -> Self {
+    /// The call at `path`.
+    pub const fn new(path: &'static str) -> Self {
         Self { path, messages: PhantomData }
     }
 

@@ -154,8 +154,7 @@ impl Channels {
             .inspect_err(|_| self.forget(address, name))
     }
 
-    /// Asks `member` for the status of its cluster, which is empty if `member` is too old to say
-    /// it: for agents.
+    /// Asks `member` for the status of its cluster: for agents.
     pub async fn cluster_status(
         &self,
         member: &Member,

@@ -305,8 +305,7 @@ pub fn write_clock(metadata: &mut MetadataMap, clock: UnixMillis) {
     metadata.insert(CLOCK, MetadataValue::from(clock.0));
 }
 
-/// The cluster time from [`write_clock`]; `None` if the callee did not know the time, or is too old
-/// to send it.
+/// The cluster time from [`write_clock`]; `None` if the callee did not know the time.
 pub(crate) fn read_clock(metadata: &HeaderMap) -> Option<UnixMillis> {
     let clock = metadata.get(CLOCK)?.to_str().ok()?.parse().ok()?;
     (clock != 0).then_some(UnixMillis(clock))

@@ -16,11 +16,10 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
 use crate::peer::call::{Call, decode};
-use crate::peer::channels::{Envelope, versions};
+use crate::peer::channels::Envelope;
 use crate::peer::dial::Dial;
 use crate::peer::frames::{Frame, PATH, Reader, SIGN_OF_LIFE_EVERY, Writer, broken};
 use crate::peer::stream::PeerStream;
-use crate::peer::version::Versions;
 
 /// Sends requests `Q` and receives replies `R`. Requests leave while the exchange is polled.
 pub struct Exchange<Q, R> {
@@ -112,11 +111,6 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
     /// The callee's metadata.
     pub fn metadata(&self) -> &HeaderMap {
         &self.connection.metadata
-    }
-
-    /// Whether the callee sends signs of progress while a long request arrives, and takes uploads.
-    pub fn reports_progress(&self) -> bool {
-        versions(self.metadata()).is_some_and(|it| Versions::REPORTS <= it.max)
     }
 
     /// Queues a request.

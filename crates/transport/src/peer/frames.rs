@@ -14,8 +14,7 @@
 //! byte marks metadata, as in gRPC-Web. The first byte of HTTP/2 lacks that bit, so both protocols
 //! share a port.
 //!
-//! While a long message arrives, the callee sends signs of progress. Older callers take them for
-//! signs of life.
+//! While a long message arrives, the callee sends signs of progress.
 
 use std::io;
 use std::pin::{Pin, pin};

@@ -12,6 +12,7 @@ use tonic::{Code, Status};
 use crate::peer::dial::tls_cause;
 use crate::peer::member::Member;
 use crate::peer::tls::reason;
+use crate::peer::version::with_advice;
 
 /// The reason why a call has failed.
 pub fn why(status: &Status) -> String {
@@ -22,7 +23,7 @@ pub fn why(status: &Status) -> String {
     } else if status.code() == Code::DeadlineExceeded {
         "no reply in time".to_owned()
     } else {
-        status.message().to_owned()
+        with_advice(status.message())
     }
 }
 

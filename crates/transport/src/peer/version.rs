@@ -13,19 +13,8 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// The versions of this program. Version 2 has `applied_at` in the reply to a batch.
-    pub const OURS: Self = Self { min: 1, max: Self::PROBES };
-
-    /// From this version on, an agent follows a map of the keys.
-    pub const MAPS: u32 = 3;
-    /// From this version on, large batches are uploaded in parts, the leader reports progress, and
-    /// agents report about themselves.
-    pub const REPORTS: u32 = 4;
-    /// From this version on, followers pass streams on to the leader, the leader repeats its clock,
-    /// and empty nodes listen for [`Timing::listening`](crate::timing::Timing::listening).
-    pub const RELAYS: u32 = 5;
-    /// From this version on, endpoints try new connections when their leader asks.
-    pub const PROBES: u32 = 6;
+    /// The versions of this program. 0.5.0 speaks up to version 6, and version 7 adds no message.
+    pub const OURS: Self = Self { min: 6, max: 7 };
 
     /// The newest version that both sides speak.
     ///
@@ -60,13 +49,30 @@ impl FromStr for Versions {
 #[error("expected versions as MIN..MAX")]
 pub struct NotVersions;
 
-/// The version ranges of two programs do not overlap.
+/// The version ranges of two programs do not overlap. Both programs log the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no common version of the peer protocol: this node supports {ours}, the peer {theirs}")]
+#[error("{NO_COMMON_VERSION} between {ours} and {theirs}{}", self.advice())]
 pub struct NoCommonVersion {
     ours: Versions,
     theirs: Versions,
 }
+
+impl NoCommonVersion {
+    fn advice(&self) -> &'static str {
+        if self.theirs.max < self.ours.min { WAY_FORWARD } else { "" }
+    }
+}
+
+/// The message of a peer's refusal. A peer before 0.4 refuses this program's versions without
+/// knowing the way forward, so that is added.
+pub(super) fn with_advice(refusal: &str) -> String {
+    let is_old = refusal.strip_prefix(NO_COMMON_VERSION).is_some_and(|it| it.starts_with(':'));
+    if is_old { format!("it is older than 0.4{WAY_FORWARD}") } else { refusal.to_owned() }
+}
+
+const NO_COMMON_VERSION: &str = "no common version of the peer protocol";
+const WAY_FORWARD: &str = ": upgrade the older node or agent through 0.5.0, or stop all nodes, \
+                           install the new version, and start them";
 
 #[cfg(test)]
 mod tests {
@@ -86,8 +92,17 @@ mod tests {
         for (ours, theirs, want) in cases {
             assert_eq!(ours.common(theirs).ok(), want, "case: {ours} and {theirs}");
         }
-        let message = range(1, 1).common(range(2, 3)).unwrap_err().to_string();
-        assert!(message.contains("1..1") && message.contains("2..3"), "{message}");
+    }
+
+    #[test]
+    fn the_refusal_of_an_old_peer_names_the_way_forward_on_both_sides() {
+        assert_eq!(Versions::OURS.common(Versions { min: 1, max: 6 }), Ok(6), "0.5.0");
+        let ours = Versions::OURS.common(Versions { min: 1, max: 5 }).unwrap_err().to_string();
+        assert!(ours.contains("6..7 and 1..5: upgrade"), "{ours}");
+        assert_eq!(with_advice(&ours), ours);
+        let theirs =
+            "no common version of the peer protocol: this node supports 1..5, the peer 6..7";
+        assert!(with_advice(theirs).contains("through 0.5.0"));
     }
 
     #[test]

@@ -6,8 +6,7 @@
 //! A stream outlives the request for which it was opened, also while it is still opening. Otherwise
 //! each slow read would cost handshakes, which would make the next read slower still.
 //!
-//! Requests share no stream on a full link, where they must pass each other, or towards nodes
-//! before 0.4, which prove one read of a stream at a time.
+//! Requests share no stream on a full link, where they must pass each other.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,8 +28,6 @@ struct Stream {
     id: StreamId,
     to: (NodeKey, ReplicaId),
     is_open: bool,
-    /// Whether the stream is open, and its replica works on several requests at once.
-    takes_pipelines: bool,
     /// The requests without a reply, oldest in front.
     asked: VecDeque<Asked>,
     used_at: Instant,
@@ -46,7 +43,7 @@ struct Asked {
 impl Stream {
     fn is_shared(&self, now: Instant) -> bool {
         let allows = |asked: &Asked| asked.number.is_some() && Some(now) < asked.shares_until;
-        self.takes_pipelines && self.asked.iter().all(allows)
+        self.is_open && self.asked.iter().all(allows)
     }
 
     fn closes_at(&self, is_last: impl FnOnce() -> bool) -> Option<Instant> {
@@ -94,7 +91,7 @@ impl Streams {
             None => {
                 let id = outside.open(node, Opening::Read(peer));
                 let asked = VecDeque::new();
-                Stream { id, to, is_open: false, takes_pipelines: false, asked, used_at: now }
+                Stream { id, to, is_open: false, asked, used_at: now }
             }
         };
         let shares_until = (!goes_alone).then(|| now + LATE_AFTER);
@@ -105,15 +102,10 @@ impl Streams {
     }
 
     /// Returns the request that has waited for the stream, and must be sent now.
-    pub(super) fn opened(
-        &mut self,
-        id: StreamId,
-        takes_pipelines: bool,
-        now: Instant,
-    ) -> Option<u64> {
+    pub(super) fn opened(&mut self, id: StreamId, now: Instant) -> Option<u64> {
         let stream = self.0.iter_mut().find(|stream| stream.id == id)?;
         debug_assert!(stream.asked.len() <= 1, "a stream was shared before it was open");
-        (stream.is_open, stream.takes_pipelines, stream.used_at) = (true, takes_pipelines, now);
+        (stream.is_open, stream.used_at) = (true, now);
         stream.asked.front()?.number
     }
 

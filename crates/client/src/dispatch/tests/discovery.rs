@@ -152,20 +152,17 @@ async fn a_write_that_waits_through_an_outage_needs_one_timer() {
 
 #[tokio::test(start_paused = true)]
 async fn each_address_of_a_lost_shard_is_called_while_an_empty_node_listens() {
-    for (protocol, listening) in [(5, Timing::default().listening()), (0, ms(170))] {
-        let mut script = Script::agent();
-        script.status.protocol = protocol;
-        script.make_shard();
-        script.pass(ms(1000)).await;
-        let lost_at = script.now;
-        [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));
-        script.pass(ms(60_000)).await;
-        for id in [1, 2, 3] {
-            let polls = script.polls.iter().filter(|it| it.1 == id && lost_at <= it.0);
-            let times: Vec<_> = [lost_at].into_iter().chain(polls.map(|it| it.0)).collect();
-            let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
-            assert!(longest < listening && script.now - times[times.len() - 1] < listening);
-        }
+    let (mut script, listening) = (Script::agent(), Timing::default().listening());
+    script.make_shard();
+    script.pass(ms(1000)).await;
+    let lost_at = script.now;
+    [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));
+    script.pass(ms(60_000)).await;
+    for id in [1, 2, 3] {
+        let polls = script.polls.iter().filter(|it| it.1 == id && lost_at <= it.0);
+        let times: Vec<_> = [lost_at].into_iter().chain(polls.map(|it| it.0)).collect();
+        let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+        assert!(longest < listening && script.now - times[times.len() - 1] < listening);
     }
 }
 
@@ -210,16 +207,6 @@ async fn a_later_failed_probe_does_not_end_a_detour() {
     let relay = first_node(leader);
     assert_ne!(relay, leader);
     assert_eq!(first_node(relay), relay);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_follower_is_not_asked_to_relay() {
-    let mut script = Script::agent();
-    script.status.protocol = 0;
-    script.set_state(1, Node::Dropped);
-    let _set = script.set();
-    script.pass(ms(1900)).await;
-    assert_eq!((script.batch().at, script.outage()), (1, Some(Unavailable::LeaderUnreachable)));
 }
 
 #[tokio::test(start_paused = true)]

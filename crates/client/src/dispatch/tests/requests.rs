@@ -185,8 +185,12 @@ async fn streams_that_open_slowly_outlive_their_requests() {
 #[tokio::test(start_paused = true)]
 async fn reads_reuse_a_stream_and_spare_ones_are_closed() {
     let mut script = Script::agent();
-    script.takes_pipelines = false;
-    let _gets = [script.get(), script.get()];
+    // A stream that is still opening is not shared.
+    script.set_state(1, Node::Slow(ms(10)));
+    let _first = script.get();
+    script.pass(ms(5)).await;
+    let _second = script.get();
+    script.pass(ms(20)).await;
     std::mem::take(&mut script.asked).into_iter().for_each(|it| script.find(it.0, true));
     let (connections, _get) = (script.connections.len(), script.get());
     script.find(script.asked[0].0, true);

@@ -33,7 +33,7 @@ impl Batches {
         while let Some(batch) = self.in_flight.get(self.in_flight.len() - self.unsent_count) {
             if !batch.done {
                 // In one message, a large batch could arrive after its deadline.
-                let in_parts = self.takes_uploads && 2 * BATCH_BYTES_MAX < batch.body.len();
+                let in_parts = 2 * BATCH_BYTES_MAX < batch.body.len();
                 if in_parts && !self.uploader.advance(&batch.body, &self.line, outside) {
                     break;
                 }
@@ -61,18 +61,16 @@ impl Batches {
 
     fn upload(&mut self, outside: &mut Outside) {
         while self.may_number() {
-            // An older leader gets each large batch whole, when the one before has its answer.
-            let in_parts = self.takes_uploads;
             let large_count = self.in_flight.iter().filter(|batch| batch.flight.is_large).count();
-            if self.large.is_none() && large_count < if in_parts { IN_FLIGHT_MAX } else { 1 } {
+            if self.large.is_none() && large_count < IN_FLIGHT_MAX {
                 self.large = self.batcher.take_large();
             }
             let is_there = |large: &mut OpenBatch| {
-                !in_parts || self.uploader.advance(large.builder.body(), &self.line, outside)
+                self.uploader.advance(large.builder.body(), &self.line, outside)
             };
             let Some(large) = self.large.take_if(is_there) else { return };
             self.number(large, true, outside);
-            self.in_flight.back().into_iter().for_each(|batch| self.send(batch, in_parts, outside));
+            self.in_flight.back().into_iter().for_each(|batch| self.send(batch, true, outside));
         }
     }
 

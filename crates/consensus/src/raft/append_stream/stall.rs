@@ -17,17 +17,13 @@ pub(super) struct Stall {
     ticks: Interval,
     waited: Duration,
     limit: Duration,
-    /// The least rate of what the follower does with an append in silence.
-    bytes_per_second: u32,
 }
 
 impl Stall {
-    /// `reports` tells whether the follower sends signs of progress while an append arrives.
-    pub(super) fn new(limit: Duration, reports: bool) -> Self {
+    pub(super) fn new(limit: Duration) -> Self {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let bytes_per_second = if reports { DISK_RATE_MIN } else { LINK_RATE_MIN };
-        Self { ticks, waited: Duration::ZERO, limit, bytes_per_second }
+        Self { ticks, waited: Duration::ZERO, limit }
     }
 
     /// Notes a reply, or a sign of progress.
@@ -39,7 +35,7 @@ impl Stall {
     pub(super) fn poll(&mut self, oldest: Option<usize>, context: &mut Context<'_>) -> Poll<()> {
         while self.ticks.poll_tick(context).is_ready() {
             self.waited = oldest.map_or(Duration::ZERO, |_| self.waited + TICK);
-            let work = oldest.unwrap_or(0) as u64 / u64::from(self.bytes_per_second);
+            let work = oldest.unwrap_or(0) as u64 / DISK_RATE_MIN;
             if self.limit + Duration::from_secs(work) < self.waited {
                 return Poll::Ready(());
             }
@@ -55,9 +51,7 @@ pub(super) struct Stalled;
 
 const TICK: Duration = Duration::from_secs(1);
 /// The slowest disk for which an append is never given up, in bytes per second.
-const DISK_RATE_MIN: u32 = 4_000_000;
-/// The same for the link to a follower that does not report progress: 256 kbit/s.
-const LINK_RATE_MIN: u32 = 32_000;
+const DISK_RATE_MIN: u64 = 4_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -78,21 +72,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_silent_work_on_a_large_append_gets_more_time() {
         let cases = [
-            ("idle", None, true, 3600),
-            ("small", Some(100), true, 3),
-            ("a full message", Some(1 << 20), true, 3),
-            ("a large item on a slow disk", Some(100_000_000), true, 28),
-            ("a follower without signs of progress", Some(3_200_000), false, 103),
+            ("idle", None, 3600),
+            ("small", Some(100), 3),
+            ("a full message", Some(1 << 20), 3),
+            ("a large item on a slow disk", Some(100_000_000), 28),
         ];
-        for (case, oldest, reports, want) in cases {
-            let mut stall = Stall::new(LIMIT, reports);
+        for (case, oldest, want) in cases {
+            let mut stall = Stall::new(LIMIT);
             assert_eq!(seconds_until_given_up(&mut stall, oldest, 3600).await, want, "{case}");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn progress_restarts_the_wait() {
-        let mut stall = Stall::new(LIMIT, true);
+        let mut stall = Stall::new(LIMIT);
         for _ in 0..10 {
             assert_eq!(seconds_until_given_up(&mut stall, Some(100), 2).await, 2);
             stall.note_progress();

@@ -45,8 +45,6 @@ pub struct Record {
     pub(in crate::raft) streams: usize,
     /// The leader whose stream to it broke before the first answer.
     pub(in crate::raft) broken: Option<LeaderId>,
-    /// Whether this candidate waits for the member's vote.
-    pub(in crate::raft) owes_vote: bool,
     pub(in crate::raft) catch_up: Pace,
     /// The index of the last snapshot that was sent to it, or is on its way.
     pub snapshot_index: u64,

@@ -161,27 +161,18 @@ async fn the_parts_of_a_long_append_are_signs_of_life_of_the_leader() {
 }
 
 /// Whether a follower of replica 2 in term 5 grants `request` of replica 3 during the lease.
-async fn grants_during_lease(term: u64, request: pb::VoteRequest) -> bool {
+async fn grants_during_lease(request: pb::VoteRequest) -> bool {
     let (replica, leader) =
         (open(ReplicaLog::default(), &FakePeer::default()).await, Vote::new_committed(5, 2));
     follow(&replica, leader).await;
     replica.clock.follow(engine::UnixMillis(1_000_000));
     let mut request = tonic::Request::new(pb::VoteRequest {
-        vote: Some(convert::vote_to(&Vote::new(term, 3))),
+        vote: Some(convert::vote_to(&Vote::new(6, 3))),
         last_log_id: Some(convert::log_id_to(&LogId::new(leader.leader_id, 9))),
         ..request
     });
     request.extensions_mut().insert(CalledBy(3));
     RaftService { replica }.vote(request).await.unwrap().granted
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_successor_of_an_earlier_release_is_elected_during_the_lease() {
-    let transfer = pb::VoteRequest { leadership_transfer: true, ..Default::default() };
-    assert!(grants_during_lease(6, transfer).await);
-    assert!(!grants_during_lease(6, pb::VoteRequest::default()).await, "no transfer");
-    assert!(!grants_during_lease(6, pb::VoteRequest { clock: 1, ..transfer }).await, "late");
-    assert!(!grants_during_lease(7, transfer).await, "asked by another leader");
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,10 +183,10 @@ async fn only_the_followed_leader_can_waive_its_lease() {
             VoteRequest { leadership_transfer_from, ..VoteRequest::new(Vote::new(6, 3), None) };
         convert::vote_request_to(&request, engine::UnixMillis(0))
     };
-    assert!(asked_by(2).leadership_transfer, "earlier releases read only this field");
-    assert!(grants_during_lease(6, asked_by(2)).await);
-    assert!(!grants_during_lease(6, asked_by(1)).await, "asked by another leader");
-    assert!(!grants_during_lease(6, pb::VoteRequest { clock: 1, ..asked_by(2) }).await, "late");
+    assert!(!grants_during_lease(pb::VoteRequest::default()).await, "no transfer");
+    assert!(grants_during_lease(asked_by(2)).await);
+    assert!(!grants_during_lease(asked_by(1)).await, "asked by another leader");
+    assert!(!grants_during_lease(pb::VoteRequest { clock: 1, ..asked_by(2) }).await, "late");
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use consensus::raft::quorum::majority;
 use transport::pb;
 use transport::peer::member::ReplicaId;
-use transport::peer::version::Versions;
 
 use crate::members::heard::MemberStatus;
 
@@ -40,28 +39,14 @@ impl Reliance {
     /// Empty if the agent is cut off already.
     fn of(agent: &pb::ExposedAgent, members: &[MemberStatus], leader: ReplicaId) -> Vec<Self> {
         let connects = |id| agent.reaches.contains(id) && !agent.blocked.contains(id);
-        let (reached, missed): (Vec<_>, Vec<_>) = members.iter().partition(|it| connects(&it.id));
-        let is_new = |said: &pb::StatusReply| Versions::RELAYS <= said.protocol;
-        // A follower must be able to pass writes on to each missed voter that may become the leader.
-        let serves = |said: &pb::StatusReply| {
-            let mut leaders = missed.iter().filter(|it| it.voter).filter_map(|it| it.reply());
-            said.leader == said.id
-                || leaders.all(|leader| is_new(said) && (said.trust.is_none() || is_new(leader)))
-        };
-        let mut ways = reached.clone();
-        ways.retain(|it| it.reply().is_none_or(serves));
-        let mut blocked = missed.clone();
+        let (ways, missed): (Vec<_>, Vec<_>) = members.iter().partition(|it| connects(&it.id));
+        let mut blocked = missed;
         blocked.retain(|it| agent.blocked.contains(&it.id) && it.reply().is_some());
         let name = &agent.name;
         let why = if !blocked.is_empty() {
             format!("{name} cannot open a new connection to {}", names(&blocked))
-        } else if ways.len() == reached.len() {
-            format!("{name} reaches only {}", names(&ways))
         } else {
-            format!(
-                "{name} misses a voter, and needs {} until all nodes are upgraded",
-                names(&ways)
-            )
+            format!("{name} reaches only {}", names(&ways))
         };
         if !blocked.is_empty() && ways.iter().all(|it| it.reply().is_none()) {
             // The agent lives on its open stream to the leader, which a follower may pass on.

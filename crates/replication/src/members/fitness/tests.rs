@@ -1,18 +1,10 @@
-use transport::peer::version::Versions;
-
 use super::*;
 
 pub(crate) type Change = fn(&mut [pb::StatusReply]);
 
 /// The replies of voters 1 to `count`, of which the first leads, after `change`.
 pub(crate) fn answers(count: u64, change: Change) -> Vec<MemberStatus> {
-    let reply = |id| pb::StatusReply {
-        id,
-        leader: 1,
-        serving: true,
-        protocol: Versions::RELAYS,
-        ..Default::default()
-    };
+    let reply = |id| pb::StatusReply { id, leader: 1, serving: true, ..Default::default() };
     let mut replies: Vec<_> = (1..=count).map(reply).collect();
     change(&mut replies);
     let members = (1..).zip(replies).map(|(id, said)| MemberStatus {
@@ -94,18 +86,6 @@ fn no_failure_is_tolerated_that_cuts_an_agent_off() {
         (3, |it| it[1].exposed_agents = agent(&[2]), 0, false),
         (3, |it| it[0].exposed_agents = agent(&[1]), 0, true),
         (3, |it| it[1].exposed_agents = agent(&[1, 2]), 1, true),
-        (3, |it| (it[1].exposed_agents, it[2].protocol) = (agent(&[2, 3]), 0), 0, false),
-        (3, |it| (it[1].exposed_agents, it[2].protocol) = (agent(&[1, 2]), 0), 1, true),
-        (
-            3,
-            |it| {
-                it.iter_mut().for_each(|said| said.leader = 2);
-                (it[1].exposed_agents, it[2].protocol) = (agent(&[1, 2]), 0);
-                it[0].trust = Some(pb::Trust::default());
-            },
-            0,
-            false,
-        ),
         (5, |it| it[1].exposed_agents = agent(&[2, 4]), 1, true),
         (5, |it| (it[1].exposed_agents, it[3].short_of_space) = (agent(&[2, 4]), true), 0, false),
     ];

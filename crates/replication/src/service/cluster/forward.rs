@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join;
-use futures_util::{FutureExt, Stream, StreamExt};
+use futures_util::{FutureExt, StreamExt};
 use http::HeaderValue;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
@@ -17,32 +17,20 @@ use transport::forward::message::Reply;
 use transport::forward::stream::{LeadersEnd, Sender};
 use transport::pb;
 use transport::peer::call::Messages;
-use transport::peer::channels::{CalledBy, versions, write_clock, write_versions};
+use transport::peer::channels::{CalledBy, write_clock, write_versions};
 use transport::peer::exchange::Connection;
 use transport::peer::frames::framed;
 use transport::peer::member::Peer;
 use transport::peer::own_call::{Outbound, OwnCall};
 use transport::peer::stream::Caller;
-use transport::peer::version::Versions;
 
 use super::{ClusterService, is_agent};
 
 type Requests = Request<Messages<pb::ForwardRequest>>;
 
 impl ClusterService {
-    /// Serves a stream on HTTP/2, as the first release opens it.
-    pub(crate) async fn forward(
-        &self,
-        request: Requests,
-    ) -> Result<Response<impl Stream<Item = Result<pb::ForwardReply, Status>> + use<>>, Status>
-    {
-        let (end, response) = self.open_forward(request).await?;
-        self.runtime.spawn(self.lead.clone().serve(end).boxed());
-        Ok(response.map(|replies| replies.map(|reply| Ok(reply.into()))))
-    }
-
     /// Starts the one task on the raft thread that reads, proposes and replies.
-    pub(crate) fn forward_own(&self, mut call: OwnCall, len_max: usize) {
+    pub(crate) fn forward(&self, mut call: OwnCall, len_max: usize) {
         if call.move_to(&self.runtime).is_err() {
             return;
         }
@@ -80,11 +68,9 @@ impl ClusterService {
             return Err(Status::unavailable("this cluster may have been written off"));
         }
         let CalledBy(id) = CalledBy::of(&request)?;
-        let protocol = versions(request.metadata().as_ref()).map_or(0, |theirs| theirs.max);
         let is_restricted = request.extensions().get::<Caller>().is_some_and(Caller::is_restricted)
             || request.metadata().contains_key(RESTRICTED);
-        let finds_outcomes = !is_agent(&request) && 2 <= protocol;
-        let sender = Sender { id, protocol, finds_outcomes, is_restricted };
+        let sender = Sender { id, finds_outcomes: !is_agent(&request), is_restricted };
         let (mut end, replies) = LeadersEnd::of_peer(request.into_inner(), sender);
         let replica = Arc::clone(&self.lead.replica);
         // Batches state their deadline in cluster time, which a starting cluster has yet to settle.
@@ -126,10 +112,6 @@ impl ClusterService {
         // This handshake waits among those of the agents, and must not be wasted either.
         let connection =
             Connection::open(dial, &metadata, channels.timing.overloaded_call()).await?;
-        let is_old = versions(&connection.metadata).is_none_or(|it| it.max < Versions::RELAYS);
-        if is_restricted && is_old {
-            return Err(Status::failed_precondition("the leader is too old for a relayed agent"));
-        }
         Ok((connection, permit))
     }
 }

@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use engine::Share;
 use serde::Serialize;
 use tokio::time::timeout;
 use tonic::{Request, Status};
 use transport::pb;
-use transport::peer::channels::versions;
 use transport::peer::stream::Caller;
-use transport::peer::version::Versions;
 
 use super::ClusterService;
 use super::purposes::{Check, Purposes, Report, StatusCall};
@@ -20,8 +17,7 @@ impl ClusterService {
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<pb::StatusReply, Status> {
-        let (metadata, extensions, request) = request.into_parts();
-        let protocol = versions(metadata.as_ref()).map(|theirs| theirs.max);
+        let (_, extensions, request) = request.into_parts();
         let caller = extensions.get::<Caller>().unwrap_or(&Caller::Anybody);
         let purposes = match StatusCall::of(request, caller) {
             StatusCall::Relay(request) => return self.members.relay(request).await,
@@ -35,20 +31,14 @@ impl ClusterService {
                     .then_some(referral)
                     .ok_or_else(refusal);
             }
-            if let Some((address, protocol)) = address.zip(protocol)
+            if let Some(address) = *address
                 && !purposes.is_standby
             {
-                self.reporter.agents.note(address, protocol, &purposes.agent);
+                self.reporter.agents.note(address, &purposes.agent);
             }
         }
         self.note_shards(&purposes);
         let mut reply = self.own_status(&purposes).await;
-        if protocol < Some(Versions::REPORTS)
-            && let Some(mut share) = Share::decode(&reply.share)
-        {
-            share.former.clear();
-            reply.share = share.encode().into();
-        }
         let reporter = &self.reporter;
         match purposes.report {
             Report::Nothing => {}

@@ -17,8 +17,9 @@ use tonic::transport::{Channel, Endpoint};
 use transport::env::fatal::Fatal;
 use transport::env::world::{Wire, World};
 use transport::pb;
+use transport::peer::call::Call;
 use transport::peer::dial::Dial;
-use transport::peer::exchange::Connection;
+use transport::peer::exchange::{Connection, Exchange};
 use transport::peer::member::Member;
 use transport::peer::stream::PeerStream;
 use transport::peer::tls::testing::{TestCa, client_with};
@@ -111,7 +112,7 @@ impl Under {
     }
 }
 
-/// The ways to make a call: each must have the same answer.
+/// The ways to make a call: each that serves the call must have the same answer.
 struct Ways {
     http2: Channel,
     own: Option<Dial>,
@@ -160,6 +161,9 @@ async fn call(ways: &Ways, path: &str, headers: HeaderMap, message: &[u8]) -> Op
         metadata.insert("raftcached-path", path.parse().unwrap());
         let opened = Connection::open(own.clone(), &metadata, Duration::from_secs(10)).await;
         let code = opened.map_or_else(|refusal| refusal.code(), |_| Code::Ok);
+        if have == Some(Code::Unimplemented) && path != pb::APPEND.path {
+            return Some(code);
+        }
         // Without a connection there is no status. A message is judged after the call has opened.
         let want =
             have.map_or(Code::Unavailable, |it| if it == Code::OutOfRange { Code::Ok } else { it });
@@ -291,8 +295,10 @@ async fn no_call_passes_without_a_right_envelope() {
     let mut newer = enveloped(envelope);
     let beyond = Versions::OURS.max + 1;
     newer.insert("raftcached-version", format!("{beyond}..{beyond}").parse().unwrap());
+    let mut older = enveloped(envelope);
+    older.insert("raftcached-version", "1..5".parse().unwrap());
     for (path, _) in methods() {
-        for (how, headers) in [("no version", &versionless), ("newer", &newer)] {
+        for (how, headers) in [("no version", &versionless), ("newer", &newer), ("0.3", &older)] {
             let have = call(&peer, &path, headers.clone(), &[]).await;
             assert_eq!(have, Some(Code::FailedPrecondition), "{path}, {how}");
         }
@@ -473,8 +479,7 @@ async fn only_streams_may_be_large() {
     let announced = |len: u32| [&[0], len.to_be_bytes().as_slice()].concat();
     let envelope = headers(under.envelope(2).wrap(()));
     let small_len_max = u32::try_from(SMALL_LEN_MAX).unwrap();
-    for (path, streams) in methods() {
-        let may_be_large = streams && ![pb::LIST.path, pb::READ.path].contains(&path.as_str());
+    for (path, may_be_large) in methods() {
         let padding = if path == pb::CHECK.path { PADDING_LEN_MAX } else { 0 };
         for len in [small_len_max + padding + 1, u32::MAX] {
             if may_be_large && len != u32::MAX {
@@ -483,6 +488,15 @@ async fn only_streams_may_be_large() {
             let have = call(&channel, &path, envelope.clone(), &announced(len)).await;
             assert!(may_be_large || have == Some(Code::OutOfRange), "{path}, {len}: {have:?}");
         }
+    }
+    // These two have a connection of their own. Any field makes a message too large.
+    let (dial, large) = (channel.own.unwrap(), vec![0; SMALL_LEN_MAX + 1]);
+    for path in [pb::LIST.path, pb::READ.path] {
+        let (call, limit) = (Call::<Vec<u8>, ()>::new(path), Duration::from_secs(10));
+        let opened = Exchange::open(&call, dial.clone(), under.envelope(2), limit, limit).await;
+        let mut exchange = opened.unwrap();
+        exchange.send(large.clone());
+        assert_eq!(exchange.reply().await.unwrap_err().code(), Code::OutOfRange, "{path}");
     }
     under.node.serving().await.unwrap();
 }

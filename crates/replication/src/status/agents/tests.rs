@@ -5,8 +5,8 @@ const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 7));
 #[tokio::test(start_paused = true)]
 async fn a_silent_agent_loses_its_rates_and_then_its_row() {
     let agents = Agents::default();
-    agents.note(HOST, 4, r#"{"name":"a\u001b[2J\"","address":"x","per_second":{"gets":9}}"#);
-    agents.note(HOST, 4, "");
+    agents.note(HOST, r#"{"name":"a\u001b[2J\"","address":"x","per_second":{"gets":9}}"#);
+    agents.note(HOST, "");
     let shown = |it: AgentStatus| (it.name, it.address, it.per_second.gets);
     let rows = || agents.list().into_iter().map(shown).collect::<Vec<_>>();
     assert_eq!(rows(), [("a?[2J?".to_owned(), "10.0.0.7".to_owned(), 9)]);
@@ -28,7 +28,7 @@ fn agent(name: &str, host: u8, instance: u64, rate: u64) -> AgentStatus {
 }
 
 fn call(node: &Agents, agent: &AgentStatus) {
-    node.note(agent.address.parse().unwrap(), 6, &serde_json::to_string(agent).unwrap());
+    node.note(agent.address.parse().unwrap(), &serde_json::to_string(agent).unwrap());
 }
 
 /// Lets `calling` report for `seconds`, beside `direct` requests a second on a node.
@@ -139,9 +139,9 @@ async fn agents_that_come_and_go_do_not_displace_a_silent_one() {
 #[tokio::test(start_paused = true)]
 async fn an_agent_is_exposed_while_it_reports_that_it_misses_members() {
     let agents = Agents::default();
-    agents.note(HOST, 4, r#"{"name":"a","misses":["of another shard"]}"#);
-    agents.note(HOST, 4, r#"{"name":"b","misses":["h1","h3"]}"#);
-    agents.note(HOST, 4, r#"{"name":"c","misses":["h1","h3"]}"#);
+    agents.note(HOST, r#"{"name":"a","misses":["of another shard"]}"#);
+    agents.note(HOST, r#"{"name":"b","misses":["h1","h3"]}"#);
+    agents.note(HOST, r#"{"name":"c","misses":["h1","h3"]}"#);
     let exposed = || agents.exposed(&[(1, "h1", None), (2, "h2", None), (3, "h3", None)]);
     assert_eq!(
         exposed(),
@@ -154,14 +154,14 @@ async fn an_agent_is_exposed_while_it_reports_that_it_misses_members() {
     );
     tokio::time::advance(CURRENT_FOR).await;
     assert_eq!(exposed(), []);
-    agents.note(HOST, 4, r#"{"name":"b","misses":["h1"]}"#);
+    agents.note(HOST, r#"{"name":"b","misses":["h1"]}"#);
     assert_eq!(exposed().into_iter().map(|it| it.reaches).collect::<Vec<_>>(), [[2, 3]]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_probe_and_distrust_count_until_the_agent_is_gone() {
     let agents = Agents::default();
-    agents.note(HOST, 6, r#"{"name":"a","blocked":["h1"],"tls":{"uses":"o","trusts":["o"]}}"#);
+    agents.note(HOST, r#"{"name":"a","blocked":["h1"],"tls":{"uses":"o","trusts":["o"]}}"#);
     let trust = |uses: &str, trusts: &str| {
         Some(pb::Trust { uses: uses.into(), trusts: vec![trusts.into()], expires: 0 })
     };
@@ -176,24 +176,4 @@ async fn a_failed_probe_and_distrust_count_until_the_agent_is_gone() {
     assert_eq!(blocked(), Some(vec![1, 3, 4]));
     tokio::time::advance(GONE_AFTER).await;
     assert_eq!(blocked(), None);
-}
-
-#[test]
-fn an_upgraded_agent_is_listed_once() {
-    let agents = Agents::default();
-    agents.note(HOST, 3, "");
-    agents.note(HOST, 4, r#"{"name":"a","version":"0.3.0"}"#);
-    assert_eq!(agents.list().into_iter().map(|it| it.name).collect::<Vec<_>>(), ["a"]);
-}
-
-#[test]
-fn an_agent_of_an_earlier_release_is_listed_by_its_address() {
-    let agents = Agents::default();
-    agents.note(HOST, 3, "");
-    assert_eq!(
-        (agents.list().remove(0).name.as_str(), agents.without_maps().len()),
-        ("10.0.0.7", 0)
-    );
-    agents.note(HOST, 2, "");
-    assert_eq!(agents.without_maps(), ["10.0.0.7"]);
 }
