@@ -31,7 +31,6 @@ pub(super) enum Progress {
     Equal(engine::CasUnique),
     /// An extension has found its lock, which is to get this expiry.
     Extending(Box<(engine::Item, Expiry)>),
-    Flushing(scan::Flushing),
     Keys(Box<ManyKeys>),
     /// An edit reads the item under this key, to learn the length of its answers.
     Measuring(Box<[u8]>),

@@ -5,10 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::{
-    Backend, Command, Database, HASH_FLAGS, LANES, Lanes, Listing, Outcome, Page, Scope,
-    Unavailable,
-};
+use engine::{Backend, Command, Database, HASH_FLAGS, LANES, Lanes, Listing, Page, Scope};
 use protocol::{ProtocolError, ReplyTo, RespError, RespReply, Scan, ScanForm};
 
 use super::Progress;
@@ -30,29 +27,10 @@ pub(crate) struct Scanning {
     found: Vec<u8>,
 }
 
-/// `FLUSHDB` of database 0 before an upgrade is finished, which is a `flush_all` if no other
-/// database has items.
-pub(crate) enum Flushing {
-    /// The listing, and the reason why the cluster does not take the proper command.
-    Looking(Listing, Unavailable),
-    All,
-}
-
 impl Progress {
     /// The listing for [`Need::Page`].
     pub(crate) fn listing(&mut self) -> Option<&mut Listing> {
-        match self {
-            Self::Scanning(scanning) => Some(&mut scanning.listing),
-            Self::Flushing(Flushing::Looking(listing, _)) => Some(listing),
-            Self::None
-            | Self::Equal(_)
-            | Self::Flushing(_)
-            | Self::Extending(_)
-            | Self::Keys(_)
-            | Self::Measuring(_)
-            | Self::Measured(_)
-            | Self::Renaming(_) => None,
-        }
+        if let Self::Scanning(scanning) = self { Some(&mut scanning.listing) } else { None }
     }
 }
 
@@ -149,7 +127,8 @@ impl<B: Backend> Session<B> {
     pub(super) fn flush_database(&mut self, reply: RespReply) -> Result<(), Halt> {
         self.in_order()?;
         let is_allowed = !self.context.shared.options.flush_all_refused;
-        let is_done = is_allowed && !self.flush_step()?.refuses_flush();
+        let flush = Command::FlushDatabase(self.database);
+        let is_done = is_allowed && !self.outcome_of(&flush)?.refuses_flush();
         self.context.counters.cmd_flush.add(1);
         if is_done {
             reply.status(b"OK", self.output.bytes());
@@ -157,36 +136,6 @@ impl<B: Backend> Session<B> {
             ReplyTo::Resp(reply).error(ProtocolError::FlushNotAllowed, self.output.bytes());
         }
         Ok(())
-    }
-
-    fn flush_step(&mut self) -> Result<Outcome, Halt> {
-        if let Progress::Flushing(Flushing::Looking(_, too_new)) = self.progress {
-            let Some(WaitResult::Page(page)) = self.passed.take() else {
-                return Err(Need::Page.into());
-            };
-            let is_first = |it: &engine::Listed| Database::split(&it.key).0 == Database::FIRST;
-            match page {
-                Ok(Some(page)) if page.items.iter().all(is_first) => Err(Need::Yield)?,
-                Ok(Some(_)) => Err(Halt::Unavailable(too_new))?,
-                // Nodes of version 0.1 list no items for an agent.
-                Ok(None) | Err(Unavailable::NoListing) => {}
-                Err(error) => Err(Halt::Unavailable(error))?,
-            }
-            self.progress = Progress::Flushing(Flushing::All);
-        }
-        if let Progress::Flushing(_) = self.progress {
-            return self.outcome_of(&Command::FlushAll { after_ms: 0 });
-        }
-        match self.outcome_of(&Command::FlushDatabase(self.database)) {
-            Err(Halt::Unavailable(too_new @ Unavailable::TooNew(_)))
-                if self.database == Database::FIRST =>
-            {
-                let listing = self.backend.list(Scope::Items(Lanes::ALL));
-                self.progress = Progress::Flushing(Flushing::Looking(listing, too_new));
-                Err(Need::Page.into())
-            }
-            result => result,
-        }
     }
 }
 
