@@ -35,6 +35,7 @@ mod dump;
 mod keys;
 pub(crate) mod log;
 mod logged;
+mod marks;
 mod meta;
 mod resp;
 mod watching;
@@ -56,21 +57,14 @@ pub(crate) struct Session<B: Backend> {
     limits: Limits,
     pub(crate) output: Output,
     pending: Pending<B::Proposal>,
-    /// Bytes still to arrive and to be dropped: the rest of a value that was refused.
-    pub(crate) skip: usize,
-    /// Bytes at the front of the input that may have waited there while the process stood still.
-    pub(crate) old_len: usize,
-    /// The number of standstills that `old_len` accounts for.
+    pub(crate) marks: marks::InputMarks,
+    /// The number of standstills that `marks` accounts for.
     pub(crate) standstills: u64,
     /// Whether the client hung up while the process was paused.
     pub(crate) has_given_up: bool,
-    /// Bytes at the front of the input that a broken chain has put back.
-    repeated_len: usize,
     logging: logged::Logging,
     /// The result of the last wait, until the request that waited uses it.
     passed: Option<WaitResult>,
-    /// Bytes of the input to which the result in `passed` applies.
-    covers: usize,
     /// The keys that the last barrier was to fetch, and the lookups since then.
     wanted_count: usize,
     lookup_count: Cell<usize>,
@@ -222,14 +216,11 @@ impl<B: Backend> Session<B> {
             limits,
             output,
             pending: Pending::default(),
-            skip: 0,
-            old_len: 0,
+            marks: marks::InputMarks::default(),
             standstills: 0,
             has_given_up: false,
-            repeated_len: 0,
             logging: logged::Logging::default(),
             passed: None,
-            covers: 0,
             wanted_count: 0,
             lookup_count: Cell::new(0),
             partial: PartialRequest::None,
@@ -255,7 +246,7 @@ impl<B: Backend> Session<B> {
     /// Whether the next byte of input begins a request that depends on nothing but
     /// [`Session::client_state`], if the input is empty.
     pub(crate) fn is_between_requests(&self) -> bool {
-        self.skip == 0
+        self.marks.skipped == 0
             && self.transaction.is_none()
             && !self.is_watch_refused
             && !self.sasl_started
@@ -307,7 +298,7 @@ impl<B: Backend> Session<B> {
 
     /// Records the result of a wait, before which `covers` bytes of the input had arrived.
     pub(crate) fn resume(&mut self, passed: WaitResult, covers: usize) {
-        (self.passed, self.covers) = (Some(passed), covers);
+        (self.passed, self.marks.covered) = (Some(passed), covers);
     }
 
     /// The error of the invalid request for which the connection closes, if any.
@@ -329,11 +320,9 @@ impl<B: Backend> Session<B> {
     /// Executes requests from the front of `input` until something has to be waited for.
     pub(crate) fn step(&mut self, input: &mut InputBuffer) -> Need {
         self.logging.follows_write = false;
+        self.marks.consume(input, self.marks.skipped);
         loop {
-            let skipped = input.consume(self.skip);
-            self.skip -= skipped;
-            self.old_len = self.old_len.saturating_sub(skipped);
-            if self.skip != 0 {
+            if self.marks.skipped != 0 {
                 return Need::Input;
             }
             if let Some(need) = self.must_pause() {
@@ -345,16 +334,12 @@ impl<B: Backend> Session<B> {
                 return Need::Watch;
             }
             self.deadlines.advance(input.len());
-            if self.must_log && self.repeated_len == 0 {
+            if self.must_log && self.marks.repeated == 0 {
                 self.log_request(input.filled());
             }
             match self.front(input.filled()) {
                 Ok(consumed) => {
-                    let here = input.consume(consumed);
-                    self.skip = consumed - here;
-                    self.covers = self.covers.saturating_sub(here);
-                    self.old_len = self.old_len.saturating_sub(here);
-                    self.repeated_len = self.repeated_len.saturating_sub(here);
+                    self.marks.consume(input, consumed);
                     self.turn_count += 1;
                     self.must_log = self.logs_requests;
                 }
@@ -433,7 +418,7 @@ impl<B: Backend> Session<B> {
         }
         let mut buffer = [0; KEY_LEN_MAX];
         // A logged read is counted with its answer, and a write when it is first proposed.
-        let is_new = self.repeated_len == 0 || matches!(parsed.request, Request::MetaGet { .. });
+        let is_new = self.marks.repeated == 0 || matches!(parsed.request, Request::MetaGet { .. });
         self.execute(parsed.request.with_decoded_key(&mut buffer), reply_to, len)?;
         self.context.counters.cmd_meta.add(is_new.into());
         Ok(len)
@@ -571,7 +556,7 @@ impl<B: Backend> Session<B> {
     fn count_write(&self, kind: Kind, key: &[u8]) {
         let counters = &self.context.counters;
         match kind {
-            _ if self.repeated_len != 0 => {}
+            _ if self.marks.repeated != 0 => {}
             Kind::Cas | Kind::Store | Kind::Swap => {
                 counters.cmd_set.add(1);
                 self.count_prefix(key, PrefixEvent::Set);
@@ -644,7 +629,7 @@ impl<B: Backend> Session<B> {
     }
 
     fn check_quiet_age(&self) -> Result<Instant, Failure> {
-        if self.old_len != 0 {
+        if self.marks.old != 0 {
             return Err(STOOD_STILL);
         }
         self.deadlines.budget_start().map_err(|error| cause_of(error, &*self.backend).into())
@@ -667,7 +652,7 @@ impl<B: Backend> Session<B> {
             return Ok(at);
         }
         match self.passed {
-            Some(WaitResult::Barrier(result)) if len <= self.covers => {
+            Some(WaitResult::Barrier(result)) if len <= self.marks.covered => {
                 result.map_err(Halt::Unavailable)
             }
             _ => {

@@ -68,7 +68,7 @@ impl<B: Backend> Connection<'_, '_, B> {
     /// usual.
     fn rest_of_request(&self) -> usize {
         let (len, needed) = (self.input.len(), self.session.input_len_needed());
-        match (len, self.session.skip) {
+        match (len, self.session.marks.skipped) {
             (0, _) if self.session.is_between_requests() => usize::MAX,
             (0, skip) => skip.max(1),
             _ if LINE_LEN_MAX < len
@@ -119,7 +119,7 @@ impl<B: Backend> Connection<'_, '_, B> {
         }
         self.session.standstills = standstills.count();
         if self.context.standstills_past != self.session.standstills {
-            self.session.old_len = self.input.len();
+            self.session.marks.old = self.input.len();
         }
         let pause_count = standstills.pause_count();
         let was_paused = std::mem::replace(&mut self.pause_count, pause_count) != pause_count;
@@ -132,7 +132,7 @@ impl<B: Backend> Connection<'_, '_, B> {
     /// Whether the request at the front has waited through a standstill, and its client has hung up.
     /// The large values of many such reads would keep those of live clients off the link.
     pub(super) async fn is_abandoned(&mut self) -> bool {
-        if self.session.old_len == 0 {
+        if self.session.marks.old == 0 {
             return false;
         }
         poll_fn(|cx| {

@@ -37,7 +37,7 @@ impl<B: Backend> Session<B> {
                 }
                 self.closing = true;
             }
-            Admin::Shutdown { .. } if self.old_len != 0 => {
+            Admin::Shutdown { .. } if self.marks.old != 0 => {
                 return self.refuse_old(super::STOOD_STILL, reply_to);
             }
             Admin::Shutdown { graceful } => self.shutdown(graceful, reply_to),
@@ -68,7 +68,7 @@ impl<B: Backend> Session<B> {
     /// Makes the request at the front wait until the figures cover all acknowledged writes. Like a
     /// barrier, one wait serves all requests that had arrived before it.
     pub(super) fn with_fresh_stats(&self) -> Result<(), Need> {
-        let is_fresh = matches!(self.passed, Some(WaitResult::Stats)) && self.covers != 0
+        let is_fresh = matches!(self.passed, Some(WaitResult::Stats)) && self.marks.covered != 0
             || self.backend.read_now().is_some();
         if is_fresh { Ok(()) } else { Err(Need::Stats) }
     }

@@ -46,7 +46,7 @@ impl<B: Backend> Session<B> {
     /// Puts the requests of a broken chain in front of the input. Nothing is in flight then, so the
     /// first of them takes the usual path.
     fn repeat(&mut self, mut chain: Chain<B::Proposal>, input: &mut InputBuffer) {
-        let (mut requests, mut is_old) = (Vec::new(), self.old_len != 0);
+        let (mut requests, mut is_old) = (Vec::new(), false);
         while let Some((link, result)) = chain.pop() {
             if let Ok(Outcome::Skipped { item_len: item_len @ 1.. }) = result {
                 self.logging.limits.note_item(item_len);
@@ -56,9 +56,7 @@ impl<B: Backend> Session<B> {
         }
         self.logging.limits.shrink();
         self.parser = chain.parser;
-        self.repeated_len += requests.len();
-        self.old_len += if is_old { requests.len() } else { 0 };
-        input.prepend(requests);
+        self.marks.repeat(input, requests, is_old);
     }
 
     fn answer_read(
