@@ -218,13 +218,13 @@ where
         self.touch_error
     }
 
+    /// Appends a write. It joins the chain if there is one, because that holds the later requests.
+    #[inline]
     pub(crate) fn push(&mut self, proposal: P, answer: PendingReply) {
-        self.queue.push_back((proposal, answer));
-    }
-
-    /// Undoes the last [`Pending::push`].
-    pub(crate) fn pop_last(&mut self) -> Option<(P, PendingReply)> {
-        self.queue.pop_back()
+        match &mut self.chain {
+            None => self.queue.push_back((proposal, answer)),
+            Some(chain) => chain.push(proposal, chain::LinkReply::Write(answer)),
+        }
     }
 
     /// Keeps the error of `result` for [`Pending::take_failure`], and names its cause.

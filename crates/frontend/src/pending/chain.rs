@@ -32,11 +32,24 @@ pub(crate) struct Chain<P> {
 pub(crate) struct Link<P> {
     pub(crate) proposal: P,
     pub(crate) reply: LinkReply,
-    pub(crate) request: Box<[u8]>,
-    /// The memory for `request`, and for the reply to a read.
-    pub(crate) reserved: Reservation,
+    /// Empty until [`Chain::keep_request`].
+    pub(crate) request: KeptRequest,
+}
+
+/// What it takes to execute a request again.
+#[derive(Debug, Default)]
+pub(crate) struct KeptRequest {
+    pub(crate) bytes: Box<[u8]>,
+    /// The memory for `bytes`, and for the reply to a read.
+    pub(crate) reserved: Option<Reservation>,
     /// The number of the process's standstills before the request.
     pub(crate) standstills: u64,
+}
+
+impl KeptRequest {
+    pub(crate) fn reserved_len(&self) -> usize {
+        self.reserved.as_ref().map_or(0, |reserved| reserved.len)
+    }
 }
 
 #[derive(Debug)]
@@ -81,9 +94,16 @@ impl<P: Future<Output = Result<Outcome, Unavailable>> + Unpin> Chain<P> {
         !self.results.is_empty()
     }
 
-    pub(crate) fn push(&mut self, link: Link<P>) {
-        self.held += link.reserved.len;
-        self.links.push_back(link);
+    pub(crate) fn push(&mut self, proposal: P, reply: LinkReply) {
+        self.links.push_back(Link { proposal, reply, request: KeptRequest::default() });
+    }
+
+    /// Keeps the request from which the last link was made.
+    pub(crate) fn keep_request(&mut self, request: KeptRequest) {
+        if let Some(last) = self.links.back_mut() {
+            self.held += request.reserved_len();
+            last.request = request;
+        }
     }
 
     /// The number of links whose results are final. If the chain is still broken after
@@ -101,14 +121,14 @@ impl<P: Future<Output = Result<Outcome, Unavailable>> + Unpin> Chain<P> {
     /// Takes the first link, if it has a result.
     pub(crate) fn pop(&mut self) -> Option<(Link<P>, Result<Outcome, Unavailable>)> {
         let (result, link) = (self.results.pop_front()?, self.links.pop_front()?);
-        self.held -= link.reserved.len;
+        self.held -= link.request.reserved_len();
         Some((link, result))
     }
 
     /// Takes a write that has no read ahead of it any more.
     pub(crate) fn release_write(&mut self) -> Option<(P, PendingReply)> {
         let link = self.links.pop_front_if(|link| matches!(link.reply, LinkReply::Write(_)))?;
-        self.held -= link.reserved.len;
+        self.held -= link.request.reserved_len();
         let LinkReply::Write(reply) = link.reply else { return None };
         Some((link.proposal, reply))
     }

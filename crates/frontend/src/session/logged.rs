@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use self::limits::ChainLimits;
 use super::{Need, Session, resp};
-use crate::pending::chain::{Chain, Link, LinkReply, LoggedRead, ReadForm};
+use crate::pending::chain::{Chain, KeptRequest, LinkReply, LoggedRead, ReadForm};
 use crate::waits::RequestKind;
 
 /// A connection's state about logged reads, beside its [`Chain`].
@@ -57,8 +57,7 @@ impl<B: Backend> Session<B> {
             Some(Role::Write) => {
                 self.check_room(bytes.len())?;
                 self.dispatch(parsed, input)?;
-                let (proposal, reply) = self.pending.pop_last().expect("a write was proposed");
-                self.link(proposal, LinkReply::Write(reply), bytes, 0);
+                self.keep_request(bytes, 0);
             }
             None => return Err(Need::AllAnswers),
         }
@@ -127,7 +126,9 @@ impl<B: Backend> Session<B> {
         let command = Command::Read { key: &read.key, len_max, is_use: read.is_use };
         let proposal = self.hand_to_backend(&command, since).map_err(|Full| Need::AnAnswer)?;
         self.awaited = RequestKind::Get;
-        self.link(proposal, LinkReply::Read(read), bytes, reply_len);
+        let begin = || Box::new(Chain::new(self.parser.clone()));
+        self.pending.chain.get_or_insert_with(begin).push(proposal, LinkReply::Read(read));
+        self.keep_request(bytes, reply_len);
         Ok(())
     }
 
@@ -157,12 +158,12 @@ impl<B: Backend> Session<B> {
         if has_room { Ok(()) } else { Err(Need::AnAnswer) }
     }
 
-    fn link(&mut self, proposal: B::Proposal, reply: LinkReply, request: &[u8], reply_len: usize) {
-        let reserved = self.output.account.reserve(request.len() + reply_len);
+    /// Keeps the `bytes` of the request that has just joined the chain.
+    fn keep_request(&mut self, bytes: &[u8], reply_len: usize) {
+        let Some(chain) = &mut self.pending.chain else { return };
+        let reserved = Some(self.output.account.reserve(bytes.len() + reply_len));
         let standstills = self.standstills;
-        let begin = || Box::new(Chain::new(self.parser.clone()));
-        let link = Link { proposal, reply, request: request.into(), reserved, standstills };
-        self.pending.chain.get_or_insert_with(begin).push(link);
+        chain.keep_request(KeptRequest { bytes: bytes.into(), reserved, standstills });
     }
 }
 

@@ -26,7 +26,9 @@ impl<B: Backend> Session<B> {
         for (link, result) in std::iter::from_fn(|| chain.pop()).take(count) {
             let result = self.pending.note(result, &*self.backend);
             match link.reply {
-                LinkReply::Read(read) => self.answer_read(&read, result, link.reserved.len),
+                LinkReply::Read(read) => {
+                    self.answer_read(&read, result, link.request.reserved_len())
+                }
                 LinkReply::Write(reply) => {
                     self.pending.answer(reply, result, &mut self.output, &self.context.counters);
                 }
@@ -51,8 +53,8 @@ impl<B: Backend> Session<B> {
             if let Ok(Outcome::Skipped { item_len: item_len @ 1.. }) = result {
                 self.logging.limits.note_item(item_len);
             }
-            is_old |= link.standstills != self.context.shared.standstills.count();
-            requests.extend_from_slice(&link.request);
+            is_old |= link.request.standstills != self.context.shared.standstills.count();
+            requests.extend_from_slice(&link.request.bytes);
         }
         self.logging.limits.shrink();
         self.parser = chain.parser;
