@@ -1,6 +1,6 @@
 //! Requests of several keys, which may have to stop half-way.
 
-use engine::{Backend, Command, Database, Expiry, KEY_LEN_MAX, Missing, UnixMillis, Wanted};
+use engine::{Backend, Command, Database, Expiry, Item, KEY_LEN_MAX, Missing, UnixMillis, Wanted};
 use protocol::{Admin, Keys, ReplyTo, Request, RespRequest};
 
 use super::{Halt, Need, PartialRequest, Session, resp};
@@ -53,50 +53,36 @@ impl<B: Backend> Session<B> {
         at: UnixMillis,
     ) -> Result<(), Halt> {
         let begun = self.output.end();
-        let (mut hit_count, mut miss_count) = (0, 0);
+        let mut count = 0;
         self.partial = PartialRequest::None;
         let mut rest_len = keys.rest_len();
         let mut halt = None;
         while let Some(key) = keys.next() {
-            match self.find(key, at, true) {
-                Err(unknown) => {
-                    halt = Some(unknown);
-                    break;
+            let sent = self.find(key, at, true).and_then(|found| {
+                if let Ok((item, _)) = &found
+                    && !is_wrong_type(item, reply_to)
+                {
+                    self.may_keep(item.value().len())?;
                 }
-                Ok(Ok((item, _))) if is_wrong_type(&item, reply_to) => {
-                    reply_to.error(WRONG_TYPE, self.output.bytes());
-                }
-                Ok(Ok((item, _))) => {
-                    let value_len = item.value().len();
-                    if let Err(need) = self.may_keep(value_len) {
-                        halt = Some(need.into());
-                        break;
-                    }
-                    hit_count += 1;
-                    self.note_hit(key, value_len);
-                    self.output.hit(reply_to, key, item);
-                }
-                Ok(Err(why)) => {
-                    miss_count += 1;
-                    self.note_miss(key, why);
-                    reply_to.miss(key, self.output.bytes());
-                }
+                self.send_value(key, found.map(|(item, _)| item), reply_to);
+                Ok(())
+            });
+            if let Err(why) = sent {
+                halt = Some(why);
+                break;
             }
+            count += 1;
             rest_len = keys.rest_len();
             if self.output.must_be_read() && matches!(reply_to, ReplyTo::Text(_)) {
                 self.backend.forget();
                 halt = Some(Halt::Need(Need::Flush));
                 break;
             }
-            if hit_count + miss_count == KEYS_PER_TURN {
+            if count == KEYS_PER_TURN {
                 halt = Some(Halt::Need(Need::Yield));
                 break;
             }
         }
-        let counters = &self.context.counters;
-        counters.cmd_get.add(hit_count + miss_count);
-        counters.get_hits.add(hit_count);
-        counters.get_misses.add(miss_count);
         if let Some(halt) = halt {
             // Other dialects have one key in a get, so it is restarted instead of resumed.
             if let (Halt::Need(_), ReplyTo::Text(_)) = (halt, reply_to) {
@@ -110,6 +96,29 @@ impl<B: Backend> Session<B> {
         }
         reply_to.end(self.output.bytes());
         Ok(())
+    }
+
+    /// Appends and counts one key of a get.
+    #[inline]
+    pub(super) fn send_value(
+        &mut self,
+        key: &[u8],
+        found: Result<Item, Missing>,
+        reply_to: ReplyTo,
+    ) {
+        match found {
+            Ok(item) if is_wrong_type(&item, reply_to) => {
+                reply_to.error(WRONG_TYPE, self.output.bytes());
+            }
+            Ok(item) => {
+                self.count_read(key, Ok(item.value().len()));
+                self.output.hit(reply_to, key, item);
+            }
+            Err(why) => {
+                self.count_read(key, Err(why));
+                reply_to.miss(key, self.output.bytes());
+            }
+        }
     }
 
     /// Answers an `add` that only tests whether an item exists.
@@ -178,43 +187,24 @@ impl<B: Backend> Session<B> {
         wanted
     }
 
-    /// Counts the read of one key, which has found a value of some length or none.
+    /// Counts the read of one key, which has found a value of some length or none, and shows it to
+    /// `watch`. As in memcached, misses of expired and of flushed items have their own counters.
+    #[inline]
     pub(super) fn count_read(&self, key: &[u8], found: Result<usize, Missing>) {
         let counters = &self.context.counters;
         counters.cmd_get.add(1);
+        if found.is_ok() { &counters.get_hits } else { &counters.get_misses }.add(1);
         match found {
-            Ok(value_len) => {
-                counters.get_hits.add(1);
-                self.note_hit(key, value_len);
-            }
-            Err(why) => {
-                counters.get_misses.add(1);
-                self.note_miss(key, why);
-            }
+            Ok(_) | Err(Missing::Absent) => {}
+            Err(Missing::Expired) => counters.get_expired.add(1),
+            Err(Missing::Flushed) => counters.get_flushed.add(1),
         }
+        self.count_prefix(key, if found.is_ok() { PrefixEvent::Hit } else { PrefixEvent::Miss });
+        self.report_fetch(key, found);
     }
 
     pub(super) fn count_prefix(&self, key: &[u8], asked: PrefixEvent) {
         self.context.shared.prefixes.count(key, asked);
-    }
-
-    /// Notes that a key was read, for `watch` and the statistics by prefix.
-    pub(super) fn note_hit(&self, key: &[u8], value_len: usize) {
-        self.count_prefix(key, PrefixEvent::Hit);
-        self.report_fetch(key, Ok(value_len));
-    }
-
-    /// Notes a miss for `watch` and the statistics. As in memcached, misses of expired and of
-    /// flushed items have their own counters.
-    pub(super) fn note_miss(&self, key: &[u8], why: Missing) {
-        self.count_prefix(key, PrefixEvent::Miss);
-        self.report_fetch(key, Err(why));
-        let counters = &self.context.counters;
-        match why {
-            Missing::Absent => {}
-            Missing::Expired => counters.get_expired.add(1),
-            Missing::Flushed => counters.get_flushed.add(1),
-        }
     }
 }
 

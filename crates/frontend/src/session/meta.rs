@@ -3,7 +3,7 @@
 //! An `mg` that may touch, create or win an item goes through the log. The marks "stale", "won" and
 //! "key in base64" are replicated.
 
-use engine::{Backend, CasUnique, Command, MetaGet, Usage};
+use engine::{Backend, CasUnique, Command, Item, MetaGet, Missing, UnixMillis, Usage};
 use protocol::{MetaReply, MetaStatus, ProtocolError, ReplyTo};
 
 use super::{Halt, Session};
@@ -34,24 +34,15 @@ impl<B: Backend> Session<B> {
         } else {
             let at = self.read_at(len)?;
             match self.find(key, at, !no_bump)? {
-                Ok((item, usage)) if !item.is_changed_by(get, at) => {
-                    if reply.wants_value() {
+                Ok((item, usage)) if item.is_changed_by(get, at) => usage,
+                Err(_) if get.vivify.is_some() => Usage::default(),
+                found => {
+                    if let (Ok((item, _)), true) = (&found, reply.wants_value()) {
                         self.may_keep(item.value().len())?;
                     }
-                    self.count_meta_get(true);
-                    self.note_hit(key, item.value().len());
-                    let shown = ReplyExtras::read(&item, usage, at);
-                    hit(reply, item, &shown, unless_cas, &mut self.output);
+                    self.send_meta(key, found, at, reply, unless_cas);
                     return Ok(());
                 }
-                Err(why) if get.vivify.is_none() => {
-                    self.count_meta_get(false);
-                    self.note_miss(key, why);
-                    reply.status(MetaStatus::En, key, self.output.bytes());
-                    return Ok(());
-                }
-                Ok((_, usage)) => usage,
-                Err(_) => Usage::default(),
             }
         };
         let asked = MetaKind::Get { unless_cas, touches, usage };
@@ -59,6 +50,26 @@ impl<B: Backend> Session<B> {
             PendingReply::Meta(PendingMetaReply::new(reply, key, asked))
         })?;
         Ok(())
+    }
+
+    /// Appends and counts the reply of an `mg` that has changed nothing at the time `at`.
+    pub(super) fn send_meta(
+        &mut self,
+        key: &[u8],
+        found: Result<(Item, Usage), Missing>,
+        at: UnixMillis,
+        reply: MetaReply,
+        unless_cas: Option<CasUnique>,
+    ) {
+        self.count_read(
+            key,
+            found.as_ref().map(|(item, _)| item.value().len()).map_err(|why| *why),
+        );
+        let Ok((item, usage)) = found else {
+            return reply.status(MetaStatus::En, key, self.output.bytes());
+        };
+        let shown = ReplyExtras::read(&item, usage, at);
+        hit(reply, item, &shown, unless_cas, &mut self.output);
     }
 
     /// Executes `me`, which does not count as a use of the item.
@@ -89,12 +100,6 @@ impl<B: Backend> Session<B> {
         }
         reply_to.error(ProtocolError::UnknownCommand, self.output.bytes());
         None
-    }
-
-    fn count_meta_get(&self, hit: bool) {
-        let counters = &self.context.counters;
-        counters.cmd_get.add(1);
-        if hit { counters.get_hits.add(1) } else { counters.get_misses.add(1) }
     }
 }
 

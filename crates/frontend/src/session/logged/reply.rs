@@ -3,13 +3,11 @@
 use std::task::{Context, Poll};
 
 use canary::Canary;
-use engine::{Backend, Item, Missing, Outcome, Unavailable, UnixMillis, Usage, inspect};
-use protocol::{MetaStatus, RespError};
+use engine::{Backend, Missing, Outcome, Unavailable, UnixMillis, Usage, inspect};
 
 use crate::buffer::InputBuffer;
 use crate::pending::chain::{Chain, LinkReply, LoggedRead, ReadForm};
-use crate::pending::meta::{ReplyExtras, hit};
-use crate::pending::{WRONG_TYPE, cause_of, is_wrong_type, unavailable};
+use crate::pending::{cause_of, unavailable};
 use crate::session::Session;
 
 impl<B: Backend> Session<B> {
@@ -84,47 +82,26 @@ impl<B: Backend> Session<B> {
         let item_len = item.as_ref().map_or(0, |item| item.key().len() + item.value().len());
         self.logging.limits.note_item(u32::try_from(item_len).unwrap_or(u32::MAX));
         self.logging.limits.grow(reserved_len);
-        self.send_read(read, item, at);
+        let (key, found) = (&read.key, item.ok_or(Missing::Absent));
+        match read.form {
+            ReadForm::Value => {
+                self.send_value(key, found, read.reply_to);
+                read.reply_to.end(self.output.bytes());
+            }
+            ReadForm::Meta { reply, unless_cas } => {
+                self.send_meta(key, found.map(|it| (it, Usage::default())), at, reply, unless_cas);
+            }
+            ReadForm::Steps(ref steps, ref answer) => {
+                let answers = inspect(found.as_ref().ok(), steps, at, self.limits.item_len_max);
+                let counted = read.is_use.then(|| found.map(|item| item.value().len()));
+                if let Err(error) = self.send_answers(key, counted, answers, answer) {
+                    answer.reply.refuse(error, self.output.bytes());
+                }
+            }
+        }
     }
 
     fn fail_read(&mut self, read: &LoggedRead, error: Unavailable) {
         unavailable(error.into(), read.reply_to, &mut self.output, &self.context.counters);
-    }
-
-    /// Appends the reply for the item that the read has found at the time `at`.
-    fn send_read(&mut self, read: &LoggedRead, item: Option<Item>, at: UnixMillis) {
-        let LoggedRead { ref key, reply_to, ref form, is_use } = *read;
-        let value_len = item.as_ref().map(|item| item.value().len()).ok_or(Missing::Absent);
-        let output = &mut self.output;
-        match (form, item) {
-            (ReadForm::Value, Some(item)) if is_wrong_type(&item, reply_to) => {
-                return reply_to.error(WRONG_TYPE, output.bytes());
-            }
-            (ReadForm::Value, item) => {
-                match item {
-                    Some(item) => output.hit(reply_to, key, item),
-                    None => reply_to.miss(key, output.bytes()),
-                }
-                reply_to.end(output.bytes());
-            }
-            (ReadForm::Meta { reply, unless_cas }, Some(item)) => {
-                let shown = ReplyExtras::read(&item, Usage::default(), at);
-                hit(*reply, item, &shown, *unless_cas, output);
-            }
-            (ReadForm::Meta { reply, .. }, None) => {
-                reply.status(MetaStatus::En, key, output.bytes());
-            }
-            (ReadForm::Steps(steps, answer), item) => {
-                match inspect(item.as_ref(), steps, at, self.limits.item_len_max) {
-                    Some(answers) => answer.write(&answers, output.bytes()),
-                    None => answer.reply.refuse(RespError::TooLarge, output.bytes()),
-                }
-                // `EXISTS` and `TTL` count as no read.
-                if !is_use {
-                    return;
-                }
-            }
-        }
-        self.count_read(key, value_len);
     }
 }

@@ -3,7 +3,7 @@
 //! An edit that returns values reserves buffer memory for its reply before it is proposed. When
 //! memory is short, it first reads the item, so that only long replies wait.
 
-use engine::{Backend, Command, Lookup, Step, Wanted, encode_step, inspect};
+use engine::{Backend, Command, Lookup, Missing, Step, Wanted, encode_step, inspect};
 use protocol::{Edit, Request, RespError, RespName, RespReply, RespRequest, Shape};
 
 use super::Progress;
@@ -120,8 +120,20 @@ impl<B: Backend> Session<B> {
             Some(Lookup::Inspected(_)) | None => return Err(Need::Barrier.into()),
         };
         self.may_keep(answers.as_deref().map_or(0, values_len))?;
-        self.count_read(key, value_len);
-        answer.write(&answers.ok_or(Halt::Refused(RespError::TooLarge))?, self.output.bytes());
+        self.send_answers(key, Some(value_len), answers, &answer).map_err(Halt::Refused)
+    }
+
+    /// Appends the reply to a command that only reads. `counted` is what it has found, unless it
+    /// counts as no read.
+    pub(crate) fn send_answers(
+        &mut self,
+        key: &[u8],
+        counted: Option<Result<usize, Missing>>,
+        answers: Option<Vec<u8>>,
+        answer: &EditReply,
+    ) -> Result<(), RespError> {
+        counted.into_iter().for_each(|found| self.count_read(key, found));
+        answer.write(&answers.ok_or(RespError::TooLarge)?, self.output.bytes());
         Ok(())
     }
 
