@@ -61,7 +61,7 @@ struct Access {
 #[derive(Debug)]
 enum User {
     Named(Vec<u8>),
-    /// The connection comes from version 0.2, which does not name the user.
+    /// The connection was handed over with [`LoginId::UNKNOWN`].
     OneOf(Arc<Users>),
 }
 

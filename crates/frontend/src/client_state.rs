@@ -31,7 +31,8 @@ pub struct ClientState {
 pub struct LoginId(pub u64);
 
 impl LoginId {
-    /// A login from a process of version 0.2, which does not name the user.
+    /// A login without its user. Version 0.5 stores these if the next program is slow to tell its
+    /// version.
     pub const UNKNOWN: Self = Self(0);
 }
 

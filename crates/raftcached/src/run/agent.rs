@@ -51,10 +51,7 @@ pub(crate) fn run_until_stopped(
     let is_lone_successor = setup.takes_over && !inherited.has_predecessor();
     let mut clients = Clients::open(config, tuning, &mut inherited).inspect_err(|_| {
         if is_lone_successor {
-            tracing::warn!(
-                "--take-over has found no agent: it needs one of version 0.2 or later, with the \
-                 same -l, -p and -s"
-            );
+            tracing::warn!("--take-over has found no agent with the same -l, -p and -s");
         }
     })?;
     let (admin, metrics) = bind_http(config, &mut inherited)?;

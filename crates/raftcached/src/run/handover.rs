@@ -30,7 +30,6 @@ use tokio::sync::mpsc;
 
 use channel::{Channel, Kind};
 pub(crate) use inherited::{Inherited, release_stored};
-use next_program::Takes;
 use socket_mode::Narrowed;
 pub(crate) use successor::Successor;
 
@@ -39,7 +38,7 @@ pub(crate) struct Handover {
     listeners: Arc<[OwnedFd]>,
     /// The Unix sockets, which are removed unless a successor has them.
     files: Vec<PathBuf>,
-    successors: mpsc::Receiver<(Channel, bool)>,
+    successors: mpsc::Receiver<Channel>,
 }
 
 impl Handover {
@@ -103,22 +102,22 @@ impl Handover {
 
     /// Resolves when another agent has begun to accept clients in the place of this one.
     pub(crate) async fn taken_over(&mut self) -> Successor {
-        let Some((channel, skips_unknown)) = self.successors.recv().await else {
+        let Some(channel) = self.successors.recv().await else {
             return std::future::pending().await;
         };
         self.files.clear();
-        Successor::agent(channel, skips_unknown)
+        Successor::agent(channel)
     }
 
     /// Gives the listening sockets to systemd, which keeps them during a restart and closes them
-    /// after a stop. Without systemd, or if the next program would not take them, closes them.
+    /// after a stop. Without systemd, or if the next program does not run, closes them.
     pub(crate) async fn store(mut self, limit: Duration) -> Option<Successor> {
         std::env::var_os("NOTIFY_SOCKET")?;
-        let takes = Some(next_program::takes().await).filter(|it| *it != Takes::Nothing)?;
+        next_program::runs().await.then_some(())?;
         let channel = Channel::to_service_manager()?;
         self.listeners.iter().try_for_each(|socket| channel.send(Kind::Listener, socket)).ok()?;
         self.files.clear();
-        Some(Successor::store(channel, takes, limit, self.listeners.len()))
+        Some(Successor::store(channel, limit, self.listeners.len()))
     }
 }
 

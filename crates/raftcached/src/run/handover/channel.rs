@@ -1,16 +1,12 @@
 //! Sends sockets to another process, in the words of `sd_notify(3)`.
 //!
 //! A socket's name is its [`Kind`], a dot, and the time at which its sender stopped accepting
-//! clients, in milliseconds since boot. A line `LOGIN=` precedes the name, where version 0.2
-//! ignores it. Two agents talk like this:
+//! clients, in milliseconds since boot. A line `LOGIN=` names the user. Two agents talk like this:
 //!
 //! ```text
 //!   old ── listeners, READY ──▶ new;   new ── READY, when it accepts clients ──▶ old;
 //!   old ── connections, end of stream ──▶ new
 //! ```
-//!
-//! Since version 0.4, the new agent skips names that it cannot read. It announces that with a socket
-//! before its `READY`, which all versions accept.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -40,7 +36,6 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Version 0.2 knows these names and no others.
     const NAMES: [(Self, &str); 7] = [
         (Self::Listener, "l"),
         (Self::client(false, None), "c"),
@@ -56,21 +51,13 @@ impl Kind {
         Self::Client(ClientState { login, resp, database: Database::FIRST })
     }
 
-    /// Whether every version that takes connections can go on with this state.
-    pub(super) fn is_known_to_all(client: ClientState) -> bool {
-        let login = client.login.and(Some(LoginId::UNKNOWN));
-        Self::NAMES.iter().any(|known| known.0 == Self::Client(ClientState { login, ..client }))
-    }
-
     fn to_message(self, stopped_ms: u128) -> String {
         let Self::Client(ClientState { login, resp, database }) = self else {
             return format!("FDSTORE=1\nFDNAME=l.{stopped_ms}");
         };
         let named = Self::client(login.is_some(), resp);
         let name = Self::NAMES.into_iter().find(|known| known.0 == named).map_or("", |it| it.1);
-        let login =
-            login.filter(|id| *id != LoginId::UNKNOWN).map(|id| format!("LOGIN={}\n", id.0));
-        // Version 0.2 must refuse this name, because it would go on in database 0.
+        let login = login.map(|id| format!("LOGIN={}\n", id.0));
         let database = (database != Database::FIRST).then(|| format!("d{}", database.number()));
         let [login, database] = [login, database].map(Option::unwrap_or_default);
         format!("FDSTORE=1\n{login}FDNAME={name}{database}.{stopped_ms}")
@@ -120,8 +107,7 @@ impl Door {
     }
 
     /// Offers `listeners` and the door itself to each caller, until one takes over or this agent stops.
-    /// Also returns whether the successor skips names that it cannot read.
-    pub(super) fn wait_for_successor(self, listeners: &Weak<[OwnedFd]>) -> Option<(Channel, bool)> {
+    pub(super) fn wait_for_successor(self, listeners: &Weak<[OwnedFd]>) -> Option<Channel> {
         while listeners.strong_count() != 0 {
             let offer = |(socket, _)| {
                 check_agent(getsockopt(&socket, sockopt::PeerCredentials)?)?;
@@ -131,7 +117,7 @@ impl Door {
                     channel.send(Kind::Listener, socket)?;
                 }
                 channel.send_ready()?;
-                channel.receive_until_ready().map(|sockets| (channel, !sockets.is_empty()))
+                channel.receive_until_ready().map(|_| channel)
             };
             match self.0.accept().and_then(offer) {
                 Ok(successor) => return Some(successor),
@@ -198,7 +184,7 @@ impl Channel {
         self.send_many(kind, &[socket.as_fd()])
     }
 
-    /// Sends up to [`SOCKETS_PER_MESSAGE`] sockets, of which version 0.2 would take only the first.
+    /// Sends up to [`SOCKETS_PER_MESSAGE`] sockets.
     pub(super) fn send_many(&self, kind: Kind, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
         let text = kind.to_message(self.opened_ms);
         let mut space = [MaybeUninit::uninit(); CONTROL_LEN];
@@ -218,6 +204,7 @@ impl Channel {
 
     /// Tells the predecessor that this agent accepts clients.
     pub(super) fn ask_for_connections(&self) -> io::Result<()> {
+        // Without a socket before `READY`, version 0.5 holds connections back, and warns of them.
         self.send(Kind::Listener, &Socket::new(Domain::UNIX, Type::STREAM, None)?)?;
         self.send_ready()
     }

@@ -1,4 +1,4 @@
-//! Finds out which sockets the program that systemd starts next can take.
+//! Finds out whether the program that systemd starts next can take the sockets.
 //!
 //! Sockets that no process takes stay open in systemd. Their clients would wait for ever, and the
 //! new process could not bind its addresses.
@@ -8,18 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-/// The sockets that a program takes from systemd.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Takes {
-    /// Version 0.1, or a program that does not run.
-    Nothing,
-    /// Version 0.2.
-    SingleSockets,
-    Parcels,
-}
-
-/// Asks the file from which this process was started, if that file has been replaced.
-pub(super) async fn takes() -> Takes {
+/// Tries the file from which this process was started, if that file has been replaced.
+pub(super) async fn runs() -> bool {
     let file = |path: &Path| std::fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()));
     let path = std::env::args_os().next().map(PathBuf::from).filter(|path| path.is_absolute());
     let own = Path::new("/proc/self/exe");
@@ -28,34 +18,18 @@ pub(super) async fn takes() -> Takes {
         Some(PathBuf::from(link.to_str()?.trim_end_matches(" (deleted)")))
     };
     let Some(path) = path.or_else(linked).filter(|path| file(path) != file(own)) else {
-        return Takes::Parcels;
+        return true;
     };
-    if version(&ask(&path, &["--version"]).await) >= Some(FIRST_WITH_PARCELS) {
-        Takes::Parcels
-    } else if ask(&path, &["agent", "--help"]).await.contains("--take-over") {
-        Takes::SingleSockets
-    } else {
-        let program = path.display();
-        tracing::warn!(%program, "the installed program takes no sockets: clients must reconnect");
-        Takes::Nothing
-    }
-}
-
-/// The output of a program; empty if it does not run or does not end in time.
-async fn ask(program: &Path, words: &[&str]) -> String {
-    let mut command = tokio::process::Command::new(program);
-    command.args(words).env_clear().stdin(Stdio::null()).kill_on_drop(true);
+    let mut command = tokio::process::Command::new(&path);
+    command.arg("--version").env_clear().stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(REPLY_WITHIN, command.output()).await;
-    let text = output.ok().and_then(Result::ok).map(|output| output.stdout).unwrap_or_default();
-    String::from_utf8_lossy(&text).into_owned()
+    let runs = matches!(output, Ok(Ok(output)) if output.status.success());
+    if !runs {
+        let program = path.display();
+        tracing::warn!(%program, "the installed program does not run: clients must reconnect");
+    }
+    runs
 }
 
-/// The major and minor version in the output of `--version`.
-fn version(text: &str) -> Option<(u32, u32)> {
-    let mut numbers = text.split_whitespace().nth(1)?.split('.').map(|part| part.parse().ok());
-    numbers.next()?.zip(numbers.next()?)
-}
-
-const FIRST_WITH_PARCELS: (u32, u32) = (0, 3);
 /// Clients are still served meanwhile.
 const REPLY_WITHIN: Duration = Duration::from_secs(3);

@@ -1,8 +1,7 @@
 //! Packs many connections into few sockets, as messages that wait to be received.
 //!
 //! systemd compares each socket that it stores with all others, which takes seconds for a few
-//! thousand. A parcel is stored under the name of a listener, so that version 0.2 closes it, and
-//! with it the connections, whose clients would otherwise wait for ever.
+//! thousand. A parcel is stored under the name of a listener.
 
 use std::io;
 use std::os::fd::AsFd as _;
