@@ -12,7 +12,8 @@ use crate::config::options::Options;
 pub(crate) struct NodeOptions {
     /// An agent refuses these, so that no user relies on them. Each comes with whether it is set.
     refused: Vec<(&'static str, bool)>,
-    /// Released agents accept these, so existing command lines and environments may have them.
+    /// An agent accepts these: `-M` is memcached's own, `--heartbeat` must be below the election
+    /// timeout, `--isolation-close` acts on an agent too, and `--insecure-peers` is often shared.
     accepted: &'static [&'static str],
 }
 
@@ -30,17 +31,17 @@ impl NodeOptions {
                 ("quorum-reads", options.quorum_reads.is_some()),
                 ("detect-slow-nodes", options.detect_slow_nodes.is_some()),
                 ("leader-priority", options.leader_priority.is_some()),
+                ("advertise-admin", options.advertise_admin.is_some()),
+                ("advertise-client", options.advertise_client.is_some()),
+                ("advertise-peer", options.advertise_peer.is_some()),
+                ("durability", options.durability.is_some()),
+                ("voters", options.voters.is_some()),
             ],
             accepted: &[
-                "advertise-admin",
-                "advertise-client",
-                "advertise-peer",
                 "disable-evictions",
-                "durability",
                 "election-timeout",
                 "insecure-peers",
                 "isolation-close",
-                "voters",
             ],
         }
     }
