@@ -4,6 +4,7 @@
 //! be dropped from a file that is otherwise accepted.
 
 use base64::engine::{DecodePaddingMode, Engine as _, GeneralPurpose, GeneralPurposeConfig};
+use encoding_rs::UTF_8;
 
 /// The defect of a PEM text. No message quotes the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +38,7 @@ pub enum BadPem {
 ///
 /// If the text is empty, or a section is damaged or encrypted.
 pub fn restore(bytes: &[u8]) -> Result<String, BadPem> {
-    let text = decode(bytes);
+    let text = unescape(bytes);
     if text.trim().is_empty() {
         return Err(BadPem::Blank);
     }
@@ -70,11 +71,13 @@ pub fn restore(bytes: &[u8]) -> Result<String, BadPem> {
     Ok(restored)
 }
 
-/// PEM is ASCII, so dropping zero bytes and byte order marks decodes UTF-16 of either byte order.
-/// That also holds for a file to which text of another encoding was appended.
-fn decode(bytes: &[u8]) -> String {
-    let bytes: Vec<_> = bytes.iter().copied().filter(|it| ![0, 0xfe, 0xff].contains(it)).collect();
-    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+/// The text of `bytes`, with real line ends in place of `\n`.
+pub fn unescape(bytes: &[u8]) -> String {
+    // A rotation appends one file to another, whatever their encodings. A first file in UTF-16 ends
+    // at its last zero byte, and a second one leaves invisible characters.
+    let end = bytes.iter().rposition(|it| *it == 0).map_or(0, |at| (at + 1).next_multiple_of(2));
+    let files: [&[u8]; 2] = bytes.split_at(end.min(bytes.len())).into();
+    let text = files.map(|file| UTF_8.decode(file).0).concat().replace(['\0', '\u{feff}'], "");
     text.replace("\\r", "\n").replace("\\n", "\n")
 }
 
@@ -100,7 +103,7 @@ fn unwrap_base64(mut text: &str) -> String {
             let after = run.trim_start_matches(|it| it != '=');
             let after = after.trim_start_matches(|it: char| it == '=' || it.is_whitespace());
             let file = run.strip_suffix(after).unwrap_or(run);
-            match from_base64(file).map(|it| decode(&it)).filter(|it| it.contains(BEGIN)) {
+            match from_base64(file).map(|it| unescape(&it)).filter(|it| it.contains(BEGIN)) {
                 Some(inner) => plain.extend(["\n", &inner, "\n"]),
                 None => plain.push_str(file),
             }
@@ -169,6 +172,7 @@ mod tests {
             ("UTF-16LE", wide(&text, u16::to_le_bytes)),
             ("UTF-16BE", wide(&text, u16::to_be_bytes)),
             ("UTF-16 appended", [one.clone().into(), wide(bare, u16::to_le_bytes)].concat()),
+            ("appended to UTF-16", [wide(&one, u16::to_be_bytes), bare.into()].concat()),
             ("restored", want.clone().into()),
         ];
         for (name, bytes) in cases {

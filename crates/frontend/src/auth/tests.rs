@@ -199,6 +199,12 @@ fn files_work_as_editors_save_them() {
 }
 
 #[test]
+fn a_password_may_be_any_bytes() {
+    let users = Credentials::ascii(file(b"ann:\xe9").path()).unwrap();
+    assert!(users.check(b"ann", b"\xe9") && !users.check(b"ann", "\u{fffd}".as_bytes()));
+}
+
+#[test]
 fn spaces_count_and_draw_a_warning() {
     let text = "ann:a \nbob:b c\n carl:c\ndora: d\nemil:e\u{a0}\n";
     let users = Users::new(text.as_bytes(), None, Path::new("file")).unwrap();

@@ -14,6 +14,7 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
 use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -210,7 +211,7 @@ impl Users {
 
 /// Why `text` as a whole is not a password file.
 fn file_defect(text: &[u8]) -> Option<&'static str> {
-    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
+    if Encoding::for_bom(text).is_some_and(|(encoding, _)| encoding != UTF_8) {
         Some("the file is UTF-16: save it as UTF-8")
     } else if text.windows(4).any(|bytes| bytes == [0; 4]) {
         Some("a binary file, such as a sasldb, is not supported: write `user:password` lines")
@@ -222,10 +223,14 @@ fn file_defect(text: &[u8]) -> Option<&'static str> {
 }
 
 /// Splits at LF, CRLF or CR. Any line may have a byte order mark, because files get concatenated.
+/// Lines are not decoded, because a password may be any bytes, as in memcached.
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|byte| *byte == b'\n')
         .flat_map(|line| line.strip_suffix(b"\r").unwrap_or(line).split(|byte| *byte == b'\r'))
-        .map(|line| line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line))
+        .map(|line| {
+            let mark = Encoding::for_bom(line).filter(|(encoding, _)| *encoding == UTF_8);
+            mark.and_then(|(_, len)| line.get(len..)).unwrap_or(line)
+        })
 }
 
 fn split(line: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -242,7 +247,6 @@ pub fn accepts_login(text: &[u8], user: &[u8], password: &[u8]) -> Option<(bool,
     Some((has(Format::Ascii), has(Format::Sasl)))
 }
 
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 pub(super) const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 const FILE_LEN_MAX: u64 = 64 * 1024;
 const LINE_LEN_MAX: usize = 255;

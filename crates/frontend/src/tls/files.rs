@@ -175,9 +175,7 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
             Ok(text) => Ok(text.into_bytes()),
             Err(BadPem::Blank) => Err(BadFile::Empty),
             // A file of certificates may also hold an encrypted key, which is not used.
-            Err(BadPem::Encrypted) => {
-                Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
-            }
+            Err(BadPem::Encrypted) => Ok(pem_text::unescape(&bytes).into_bytes()),
             Err(why) => Err(BadFile::Pem(why)),
         }
     };

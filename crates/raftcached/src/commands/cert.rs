@@ -82,7 +82,7 @@ fn issue(options: &CertIssueOptions) -> anyhow::Result<()> {
                 )
             }
         };
-        fs::read_to_string(&path).map(|pem| pem.replace('\u{feff}', "")).with_context(context)
+        fs::read(&path).map(|pem| pem_text::unescape(&pem)).with_context(context)
     };
     let (key, ca) = (read("ca.key")?, read("ca.crt")?);
     let authority = Authority::open(ca.as_bytes(), key.as_bytes())

@@ -28,11 +28,12 @@ use crate::streams::{print_error, print_line};
 pub(crate) fn run(command: &ConfigCommand) -> anyhow::Result<u8> {
     let ConfigCommand::Convert { file } = command;
     let shown = file.display();
-    let text = std::fs::read(file).with_context(|| format!("cannot read {shown}"))?;
-    anyhow::ensure!(!text.contains(&0), "{shown} is not text in UTF-8: save the file as UTF-8");
+    let bytes = std::fs::read(file).with_context(|| format!("cannot read {shown}"))?;
+    let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+    anyhow::ensure!(!text.contains('\0'), "{shown} is not text in UTF-8: save the file as UTF-8");
     // Some editors end lines with a carriage return alone.
-    let text = String::from_utf8_lossy(&text).replace("\r\n", "\n").replace('\r', "\n");
-    match convert(text.trim_start_matches('\u{feff}')) {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    match convert(&text) {
         Ok(toml) => {
             let remark = remark_on_listen(&toml);
             print_line(format_args!(

@@ -640,10 +640,11 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// If the bytes are not TOML in UTF-8, or have an unknown key or an invalid value.
+    /// If the bytes are not TOML, or have an unknown key or an invalid value.
     pub(crate) fn from_text(text: &[u8]) -> anyhow::Result<Self> {
-        let text =
-            &file_mistake::correct(str::from_utf8(text).context("the file is not UTF-8 text")?);
+        let (text, _, is_altered) = encoding_rs::UTF_8.decode(text);
+        anyhow::ensure!(!is_altered, "the file is not UTF-8 text");
+        let text = &file_mistake::correct(&text);
         let explain = |error| anyhow::anyhow!(file_mistake::explain(text, &error));
         let mut values = Vec::new();
         for (key, value) in toml::from_str::<toml::Table>(text).map_err(explain)? {

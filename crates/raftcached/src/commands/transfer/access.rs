@@ -204,8 +204,10 @@ pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Login> {
         true => what(),
         false => format!("{option} needs the path of a file with the line user:password"),
     };
-    let text = std::fs::read_to_string(path).with_context(unread)?;
-    let mut lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']);
+    let bytes = std::fs::read(path).with_context(unread)?;
+    let (text, _, is_altered) = encoding_rs::UTF_8.decode(&bytes);
+    ensure!(!is_altered, "{}: the file is not UTF-8 text", what());
+    let mut lines = text.split(['\r', '\n']);
     let line = lines.find(|line| !line.trim().is_empty()).unwrap_or_default();
     if line.trim() != line {
         print_error(format_args!("warning: {}: spaces around the line are ignored", what()));
@@ -242,5 +244,7 @@ mod tests {
             let Login { user, password } = login("-", file.path()).unwrap();
             assert_eq!([user, password], ["ann", "a"], "{text:?}");
         }
+        std::fs::write(&file, b"ann:\xe9").unwrap();
+        assert!(login("-", file.path()).is_err(), "a password in Latin-1 is altered");
     }
 }

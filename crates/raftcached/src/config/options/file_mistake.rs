@@ -10,8 +10,8 @@ use crate::config::secrets::{
 };
 use crate::config::values::boolean;
 
-/// Corrects what TOML forbids although its meaning is clear: byte order marks, CR as a line end, and
-/// booleans such as `True` or `yes`. Line numbers stay.
+/// Corrects what TOML forbids although its meaning is clear: the byte order marks of joined files,
+/// CR as a line end, and booleans such as `True` or `yes`. Line numbers stay.
 pub(super) fn correct(text: &str) -> String {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let lines = text.lines().map(|line| {

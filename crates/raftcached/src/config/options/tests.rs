@@ -48,7 +48,7 @@ fn a_bad_file_is_refused_by_line_and_key() {
         ("not TOML", b"port 1\n", &["line 1"]),
         ("hidden option", b"exit-on-stdin-eof = true\n", &["exit-on-stdin-eof"]),
         ("unknown mode", b"durability = \"never\"\n", &["line 1", "durability", "fsync"]),
-        ("UTF-16", b"\xff\xfep\0o\0", &["not UTF-8"]),
+        ("Latin-1", b"name = \"\xe9\"", &["not UTF-8"]),
     ];
     for (name, text, wants) in cases {
         let error = with_file(text, Options::default()).expect_err(name);
