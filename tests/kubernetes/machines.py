@@ -60,7 +60,7 @@ class Machines:
             for name, secret in listed("secrets?labelSelector=owner!=helm").items():
                 files = secret["data"].items()
                 self.around.secrets[name] = {file: base64.b64decode(text) for file, text in files}
-            for name in ("raftcached", "raftcached-nodes", "raftcached-ready"):
+            for name in ("raftcached", "raftcached-nodes"):
                 address = next((address for address, _ in endpoints(name)), None)
                 if self.around.network.names.get(name) != address:
                     self.around.network.publish(name, address)

@@ -27,7 +27,7 @@ from shown import commands_in
 
 PAGE = ROOT / "docs/helm.md"
 JOB = "raftcached@default/raftcached"
-RELEASED = "raftcached:0.4.0"
+RELEASED = "raftcached:0.5.0"
 REUSE = f"helm upgrade raftcached {CHART} --reuse-values"
 # Shells, printf, Kubernetes and Helm each give some of these characters a meaning.
 ODD_PASSWORD = "%s\\n$(NAME)'\"{{é}}*"
@@ -186,21 +186,19 @@ class PlatformTeam(Operator):
         shell(f"helm install raftcached last/raftcached --set {values}")
         self.login.password, self.login.is_sasl, self.login.tls = "", False, None
         self.expect(image=RELEASED, agent_image=RELEASED)
-        assert "0.4.0" in shell("kubectl exec raftcached-0 -- raftcached --version")
+        assert "0.5.0" in shell("kubectl exec raftcached-0 -- raftcached --version")
 
-    def upgrade_only_the_chart_without_a_restart(self) -> None:
-        before = pods("raftcached"), pods("raftcached-agent")
-        assert "set quorumWaitSeconds=3600" in shell(f"{REUSE} --wait")
-        assert (pods("raftcached"), pods("raftcached-agent")) == before
-        shell("helm rollback raftcached --wait")
-
-    def upgrade_nodes_under_load(self, command: str) -> None:
+    def upgrade_nodes_under_load(self, command: str, image: str = NEW) -> None:
         load = self.new_client(f"load-{uuid.uuid4()}")
         load.start()
-        self.roll_out(f"{command} --set image={NEW},agentImage={RELEASED}")
+        self.roll_out(f"{command} --set image={image},agentImage={RELEASED}")
         load.stop()
         assert load.replies and not load.errors and not load.lost, (load.errors, load.lost)
-        self.expect(image=NEW, agent_image=RELEASED)
+        self.expect(image=image, agent_image=RELEASED)
+
+    def upgrade_only_the_chart(self) -> None:
+        self.upgrade_nodes_under_load(REUSE, RELEASED)
+        self.roll_out("helm rollback raftcached")
 
     def upgrade_with_new_defaults_and_roll_back(self) -> None:
         self.upgrade_nodes_under_load(f"helm upgrade raftcached {CHART} --set secret=raftcached")
@@ -248,7 +246,7 @@ def main(chosen: list[str]) -> int:
         ],
         "upgrade": [
             team.install_the_last_release,
-            team.upgrade_only_the_chart_without_a_restart,
+            team.upgrade_only_the_chart,
             team.upgrade_with_new_defaults_and_roll_back,
             team.upgrade_with_reused_values,
             team.add_passwords_and_tls_to_reused_values,

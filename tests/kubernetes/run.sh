@@ -7,8 +7,8 @@
 #
 # `page` types the commands of docs/kubernetes.md against a real control plane, which micromamba
 # installs. `quorum` checks there that the scheduler and updates keep the quorum. `production`
-# follows docs/helm.md there, and builds release 0.4 unless RAFTCACHED_RELEASES has it. These
-# three take minutes, and are not among the default checks.
+# follows docs/helm.md there, and builds the last release unless RAFTCACHED_RELEASES has it.
+# These three take minutes, and are not among the default checks.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root,
 # iproute2, python3 and pip, compares the Helm chart if there is helm, and ends with "N passed, N
@@ -41,7 +41,7 @@ if [ "$*" = page ] || [ "$*" = quorum ] || [ "${1-}" = production ]; then
     environment=(-i "PATH=$tools/bin:$PATH" "RAFTCACHED_BIN=$RAFTCACHED_BIN"
         "PYTHONPATH=$tools/python:tests/shared:tests/machines:tests/stores")
     if [ "$1" = production ]; then
-        commit=$(awk '$2 == "0.4" { print $1 }' tests/versions.txt)
+        commit=$(awk '!/^#/ { print $1 }' tests/versions.txt)
         old="${RAFTCACHED_RELEASES-}/raftcached-$commit"
         if [ ! -x "$old" ]; then
             old="$target/tools/$commit/bin/raftcached"

@@ -39,18 +39,6 @@ spec:
     - {name: peers, port: 21211, targetPort: peers, appProtocol: tcp}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
-# Resolves while a node is ready and is not being deleted. Hooks need it with images up to 0.3.
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $name }}-ready
-  labels: {{ include "raftcached.labels" (list $ $name) }}
-spec:
-  clusterIP: None
-  selector: {app: {{ $name }}}
-  ports:
-    - {name: peers, port: 21211, targetPort: peers, appProtocol: tcp}
----
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -202,9 +190,7 @@ spec:
                   - -c
                   - |
                     resolves() { timeout 1 getent ahosts "$1"; }
-                    service={{ $name }}-nodes rounds=0 seen=$(date +%s)
-                    # Images up to 0.3 lack this option, and never report that all voters are asked.
-                    raftcached health --help | grep -q -e --exclude || service={{ $name }}-ready
+                    rounds=0 seen=$(date +%s)
                     while said=$(raftcached drain --strict-quorum-check); [ $? = 4 ]; do
                       sleep 1 &
                       case $rounds:$said in
@@ -214,7 +200,7 @@ spec:
                         # healthy until its lease ends, so one success must not reset the count.
                         *) if raftcached health; then rounds=$((rounds / 2)); else rounds=$((rounds + 1)); fi ;;
                       esac
-                      if ! resolves kubernetes.default || resolves $service; then seen=$(date +%s); fi
+                      if ! resolves kubernetes.default || resolves {{ $name }}-nodes; then seen=$(date +%s); fi
                       # One refused drain counts as a request for 5 s, and DNS caches last 30 s.
                       if [ $rounds -ge 8 ] || [ $(($(date +%s) - seen)) -ge 35 ]; then break; fi
                       wait
