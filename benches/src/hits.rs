@@ -1,8 +1,7 @@
 //! Part `hits`: the hit ratio and the logouts of a full cache, beside memcached with the same `-m`.
 //!
-//! Each trace runs on a new memcached, on the engine with and without a reserve, and on the frozen
-//! policy of version 0.2.0. Every tenth trace also runs on three nodes and an agent, where reads
-//! reach the log with a real delay.
+//! Each trace runs on a new memcached, and on the engine with and without a reserve. Every tenth
+//! trace also runs on three nodes and an agent, where reads reach the log with a real delay.
 
 mod in_process;
 mod replay;
@@ -14,7 +13,7 @@ use std::fmt;
 
 use anyhow::Context;
 use cluster_tests::{Hosts, TextClient};
-use engine::{Reserves, STATE_VERSION, STATE_VERSION_OF_RESERVES};
+use engine::{Reserves, STATE_VERSION};
 use serde::Serialize;
 
 use crate::cluster::{Cluster, Setup};
@@ -34,7 +33,6 @@ struct TraceHits {
     /// With 80 % of the memory. Measured only if a policy is far worse than `memcached`.
     smaller_memcached: Option<Score>,
     engine: Score,
-    released: Score,
     reserved: Score,
     cluster: Option<Score>,
 }
@@ -69,11 +67,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Hits> {
             memcached: on_memcached(options, steps, MEMORY_MIB)?,
             smaller_memcached: None,
             engine: replay(steps, &mut InProcess::new(STATE_VERSION, None)?)?,
-            released: replay(steps, &mut InProcess::new(STATE_VERSION_OF_RESERVES, None)?)?,
             reserved: replay(steps, &mut InProcess::new(STATE_VERSION, reserves.as_ref())?)?,
             cluster: (number % 10 == 0).then(|| on_cluster(options, steps)).transpose()?,
         };
-        let mut scores = [hits.engine, hits.released].into_iter().chain(hits.cluster);
+        let mut scores = [hits.engine].into_iter().chain(hits.cluster);
         if scores.any(|own| is_far_worse(own, hits.memcached)) {
             hits.smaller_memcached =
                 Some(on_memcached(options, steps, (MEMORY_MIB * 8).div_ceil(10))?);
@@ -149,7 +146,6 @@ impl fmt::Display for Hits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\na full cache, in percentage points relative to memcached")?;
         self.compare(f, "the engine", |hits| Some(hits.engine))?;
-        self.compare(f, "the policy of 0.2.0", |hits| Some(hits.released))?;
         self.compare(f, "three nodes and an agent", |hits| hits.cluster)?;
         let worst = self.0.iter().map(|hits| hits.reserved.logouts).fold(0.0, f64::max);
         writeln!(f, "with --reserve {SESSION_PREFIX}=50%: at most {worst} % of users logged out")

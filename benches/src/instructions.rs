@@ -77,8 +77,6 @@ fn count_cases(program: &Path, items: u64) -> anyhow::Result<Vec<u64>> {
     // Eviction is in its steady state once the older items of the first filling are gone.
     node.send(Case::SetNew, items + items / 2)?;
     node.control("instrumentation on")?;
-    // Version 0.1 has no Redis port.
-    let has_redis = TextClient::connect(node.redis_port).is_ok();
     let count = |case| {
         if case == Case::RedisGet {
             node.client = TextClient::connect(node.redis_port)?;
@@ -90,7 +88,7 @@ fn count_cases(program: &Path, items: u64) -> anyhow::Result<Vec<u64>> {
         node.send(case, COMMANDS)?;
         Ok(node.dump()? / COMMANDS)
     };
-    CASES.into_iter().take_while(|case| has_redis || *case != Case::RedisGet).map(count).collect()
+    CASES.into_iter().map(count).collect()
 }
 
 /// A node under callgrind, with one client.
@@ -110,9 +108,9 @@ impl Node {
         let (port, redis_port, counts) = (free_port()?, free_port()?, directory.join("counts"));
         let mut command = Command::new("env");
         command.arg(format!("RAFTCACHED_REDIS_LISTEN=127.0.0.1:{redis_port}"));
-        // As in the README. Old releases ignore the variable.
+        // As in the README.
         command.arg("RAFTCACHED_SESSION_RESERVE=50%");
-        // Under valgrind a node is slow, and would measure itself. Old releases lack the option.
+        // Under valgrind a node is slow, and would measure itself.
         command.args(["RAFTCACHED_DETECT_SLOW_NODES=false", "valgrind"]);
         command.args(["--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"]);
         command.arg(format!("--callgrind-out-file={}", counts.display())).arg(program);

@@ -5,7 +5,7 @@
 # Ordinary users type the commands, with sudo only where a page has it.
 #
 # usage: tests/machines/run.sh [checks] [operating] [applications]
-#        OLD_COMMIT=COMMIT OLD_BIN=FILE HAS_OLDER_STATE=true|false tests/machines/run.sh upgrade
+#        OLD_COMMIT=COMMIT OLD_BIN=FILE tests/machines/run.sh upgrade
 #
 # upgrade.py follows the upgrade runbook from a release, on machines with systemd. The stage
 # cluster:operators_day provides that release. applications.py follows docs/several-clusters.md

@@ -93,7 +93,7 @@ SELF_CHECKING = {
 }
 COUNTS = {
     ("growing.md", "sudo raftcached grow "): 3,
-    ("operating/upgrade.md", ""): 9,
+    ("operating/upgrade.md", ""): 6,
     ("sessions/laravel.md", "composer "): 2,
     ("sessions/symfony.md", "composer "): 2,
     ("sessions/tomcat.md", ""): 7,

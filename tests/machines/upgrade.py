@@ -1,8 +1,7 @@
 """Types the upgrade runbook on machines with systemd, while a client uses the agent; see run.sh.
 
 The machines begin as the documents of the old release describe them: nodes and an agent from its
-package, with a secret and an edited option file. Version 0.1 has per-node certificates instead, and
-an agent with its own unit.
+package, with a secret and an edited option file.
 """
 
 from __future__ import annotations
@@ -30,13 +29,6 @@ def version(program: str) -> str:
     return subprocess.check_output([program, "--version"], text=True).split()[1]
 
 
-def for_program(line: str, program: str) -> str:
-    """Omits the option of `drain` that the first release lacks, as the page says."""
-    option = " --strict-quorum-check"
-    has_it = option in subprocess.check_output([program, "drain", "--help"], text=True)
-    return line if has_it else line.replace(option, "")
-
-
 class Upgrade:
     """Each step leaves the machines as the next step in `main` needs them."""
 
@@ -55,12 +47,11 @@ class Upgrade:
         for file in self.packages[program].iterdir():
             shutil.copy(file, machine.root / HOME)
 
-    def check_clients(self, errors_allowed: bool = False) -> None:
+    def check_clients(self) -> None:
         goal = self.client.replies + PROGRESS
         wait_until("the client gets on", lambda: self.client.replies >= goal, DEADLINE_S)
         assert not self.client.lost, self.client.lost
-        assert errors_allowed or not self.client.errors, self.client.errors
-        self.client.errors.clear()
+        assert not self.client.errors, self.client.errors
 
     def wait_version(self, name: str, status: str, program: str) -> None:
         """Waits until `status` says that all is well, with this version in the process's row."""
@@ -75,18 +66,16 @@ class Upgrade:
         self.packages[self.old] = package(self.source, self.old, "old")
         self.packages[self.new] = package(ROOT, self.new, "new")
 
-    def is_from_0_1(self) -> bool:
-        """Only the packages of later versions have a unit for the agent."""
-        return not (self.source / "dist/debian/raftcached-agent.service").exists()
-
     def start_the_old_release(self) -> None:
         for machine in self.machines.values():
             machine.wait_booted()
             self.copy_package(machine, self.old)
-        if self.is_from_0_1():
-            self.prepare_with_certificates()
-        else:
-            self.prepare_with_a_secret()
+        self.shop.type("./raftcached secret")
+        for line in (
+            "dpkg --install raftcached_*.deb",
+            "install -o raftcached -m 600 agent.secret /etc/raftcached",
+        ):
+            self.shop.type_in_time(line, ROOT_USER)
         with ThreadPoolExecutor() as pool:
             list(pool.map(self.start_old_node, NODES))
         self.shop.type_in_time("systemctl enable --now raftcached-agent", ROOT_USER)
@@ -94,42 +83,13 @@ class Upgrade:
         self.client.start()
         self.check_clients()
 
-    def prepare_with_a_secret(self) -> None:
-        self.shop.type("./raftcached secret")
-        for line in (
-            "dpkg --install raftcached_*.deb",
-            "install -o raftcached -m 600 agent.secret /etc/raftcached",
-        ):
-            self.shop.type_in_time(line, ROOT_USER)
-
-    def prepare_with_certificates(self) -> None:
-        self.shop.type("./raftcached cert init --dir certs")
-        self.shop.type("./raftcached cert issue shop1 --agent --dir certs")
-        for name in NODES:
-            self.shop.type(f"./raftcached cert issue {name} --dir certs --host {name}.example")
-        unit = self.shop.root / "etc/systemd/system/raftcached-agent.service"
-        shutil.copy(self.source / "docs/examples/raftcached-agent.service", unit)
-        for line in (
-            "useradd --system raftcached && install raftcached /usr/local/bin",
-            "install -D -o raftcached -m 600 -t /etc/raftcached certs/ca.crt certs/shop1.*",
-        ):
-            self.shop.type_in_time(line, ROOT_USER)
-
     def start_old_node(self, name: str) -> None:
         machine = self.machines[name]
-        edits = f"/^join/!s/n1/{name}/; s/^#data-dir/data-dir/"
-        if self.is_from_0_1():
-            files = ["certs/ca.crt", f"certs/{name}.crt", f"certs/{name}.key"]
-            # The first release needs this option, because a machine's name has two addresses.
-            edits += "; s/^#bootstrap-expect/bootstrap-expect/"
-        else:
-            files = ["node.secret"]
-            edits += r"; s/^#secret-file/secret-file/; /^peer-\(ca\|cert\|key\)/d"
-        machine.take(self.shop, *files)
+        machine.take(self.shop, "node.secret")
         for line in (
             "dpkg --install raftcached_*.deb",
-            f"install -o raftcached -m 600 {' '.join(files)} /etc/raftcached",
-            f"sed -i '{edits}' /etc/raftcached/raftcached.toml",
+            "install -o raftcached -m 600 node.secret /etc/raftcached",
+            f"sed -i '/^join/!s/n1/{name}/' /etc/raftcached/raftcached.toml",
             "systemctl enable --now raftcached",
         ):
             machine.type_in_time(line, ROOT_USER)
@@ -139,7 +99,7 @@ class Upgrade:
         machine = self.machines[name]
         self.copy_package(machine, program)
         machine.type_in_time(install + options)
-        machine.type_in_time(for_program(restart, program))
+        machine.type_in_time(restart)
         self.wait_version(name, status, program)
         self.check_clients()
 
@@ -154,7 +114,7 @@ class Upgrade:
         before = n1.type(pid, ROOT_USER)
         self.machines["n3"].type("sudo systemctl stop raftcached")
         n1.until(f"! {status}", "n3 is down")
-        n1.type_in_time(f"{for_program(restart, self.old)}; [ $? = 4 ]")
+        n1.type_in_time(f"{restart}; [ $? = 4 ]")
         assert n1.type(pid, ROOT_USER) == before
         self.machines["n3"].type_in_time("sudo systemctl start raftcached")
         self.wait_version("n3", status, self.old)
@@ -164,40 +124,20 @@ class Upgrade:
         for name in NODES:
             self.replace_node(name, self.new)
 
-    def upgrade_the_agent(self) -> None:
-        *preparation, restart, status = commands("Agents", PAGE)
-        if not self.is_from_0_1():
-            preparation = commands("Nodes", PAGE)[:1]
-        self.copy_package(self.shop, self.new)
-        for line in (*preparation, restart):
-            self.shop.type_in_time(line)
-        self.wait_version("shop", status, self.new)
-        # An agent of version 0.1 closes its connections, but later ones must hand them over.
-        self.check_clients(errors_allowed=self.is_from_0_1())
-        self.shop.type_in_time(restart)
-        self.check_clients()
-
-    def roll_the_agent_back_and_forth(self) -> None:
-        install, _, _, restart, status = commands("Agents", PAGE)
-        for program in (self.old, self.new):
+    def upgrade_the_agent_and_roll_it_back_and_forth(self) -> None:
+        install = commands("Nodes", PAGE)[0] + " --allow-downgrades --yes"
+        restart, status = commands("Agents", PAGE)
+        for program in (self.new, self.old, self.new):
             self.copy_package(self.shop, program)
-            package = commands("Nodes", PAGE)[0] + " --allow-downgrades --yes"
-            self.shop.type_in_time(install if self.is_from_0_1() else package)
+            self.shop.type_in_time(install)
             self.shop.type_in_time(restart)
-            self.shop.until("raftcached health")
-            running = "/proc/$(systemctl show --property MainPID --value raftcached-agent)/exe"
-            assert version(program) in self.shop.type(f"{running} --version", ROOT_USER)
-            self.check_clients(errors_allowed=self.is_from_0_1())
-        self.wait_version("shop", status, self.new)
+            self.wait_version("shop", status, program)
+            self.check_clients()
 
-    def finish_the_upgrade(self) -> None:
+    def find_nothing_to_finish(self) -> None:
         (finish,) = commands("Finish or roll back", PAGE)
         n2 = self.machines["n2"]
-        if os.environ["HAS_OLDER_STATE"] == "true":
-            n2.until("raftcached status", "finish-upgrade")
-            n2.type_in_time(finish)
-        else:
-            n2.type_in_time(f"{finish} 2>&1 | grep 'there is no upgrade to finish'")
+        n2.type_in_time(f"{finish} 2>&1 | grep 'there is no upgrade to finish'")
         n2.until("raftcached status > said && ! grep finish-upgrade said")
         self.check_clients()
 
@@ -214,9 +154,8 @@ def main() -> int:
         upgrade.upgrade_one_node_and_roll_it_back,
         upgrade.refuse_while_another_node_is_down,
         upgrade.upgrade_the_nodes,
-        upgrade.upgrade_the_agent,
-        upgrade.roll_the_agent_back_and_forth,
-        upgrade.finish_the_upgrade,
+        upgrade.upgrade_the_agent_and_roll_it_back_and_forth,
+        upgrade.find_nothing_to_finish,
     )
     try:
         report.check_steps("upgrade", steps, upgrade.show_logs)

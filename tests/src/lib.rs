@@ -24,9 +24,8 @@
 //! # Environment
 //!
 //! `RAFTCACHED_BIN` names the binary (default: a release build, which is brought up to date),
-//! `QUICK=1` lowers every count for development, `SEED` replays a run's random choices,
-//! `ALL_VERSIONS=1` tests upgrades from each version in `tests/versions.txt`; each test names its
-//! own (`ROUNDS`, `SECONDS`, `SETS`).
+//! `QUICK=1` lowers every count for development, `SEED` replays a run's random choices; each
+//! test names its own (`ROUNDS`, `SECONDS`, `SETS`).
 
 pub use agent::Agent;
 pub use bed::{Bed, BedOptions, Dns, Names, Server, Shell, Site};
@@ -55,9 +54,7 @@ pub use oracle::testing::Rng;
 pub use partitions::{Narrow, Partitions, Rule};
 pub use poll::{pause, wait_every, wait_for};
 pub use ports::{free_addresses, free_port};
-pub use previous::{
-    has_older_state, is_before, last_release, newer_binary, previous_binary, releases,
-};
+pub use previous::{last_release, newer_binary, previous_binary};
 pub use process::{Process, Resources};
 pub use roamer::Partings;
 pub use router::Router;

@@ -1,4 +1,4 @@
-//! Earlier versions of the program, and a newer one, for tests of upgrades.
+//! The last release of the program, and a newer one, for tests of upgrades.
 
 use std::env;
 use std::fs::{self, File};
@@ -15,35 +15,10 @@ use crate::under_test::{binary, cargo, skip, target_dir, workspace};
 const SLOW_TO_OPTIMIZE: [&str; 6] =
     ["client", "consensus", "endpoint", "frontend", "replication", "transport"];
 
-/// The commit of the newest release.
+/// The commit that `versions.txt` names.
 pub fn last_release() -> &'static str {
-    versions().next().map_or("", |(commit, _)| commit)
-}
-
-/// The commits that this run upgrades from, newest first: all releases, or only the last one under
-/// `QUICK=1`, because each costs a build. `ALL_VERSIONS=1` overrides that.
-pub fn releases() -> Vec<&'static str> {
-    let takes_all = env::var_os("ALL_VERSIONS").is_some();
-    versions()
-        .take(if quick() && !takes_all { 1 } else { usize::MAX })
-        .map(|(commit, _)| commit)
-        .collect()
-}
-
-/// Whether the release at `commit` is older than the one with this name in `versions.txt`.
-pub fn is_before(commit: &str, name: &str) -> bool {
-    versions().skip_while(|version| version.1 != name).skip(1).any(|older| older.0 == commit)
-}
-
-/// Whether an upgrade from the release at `commit` ends with `member finish-upgrade`.
-pub fn has_older_state(commit: &str) -> bool {
-    versions().any(|version| version == (commit, "0.4")) || is_before(commit, "0.4")
-}
-
-/// The commits and names of `versions.txt`.
-fn versions() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let lines = include_str!("../versions.txt").lines().filter(|line| !line.starts_with('#'));
-    lines.map(str::split_whitespace).filter_map(|mut words| words.next().zip(words.next()))
+    let mut lines = include_str!("../versions.txt").lines().filter(|line| !line.starts_with('#'));
+    lines.next().and_then(|line| line.split(' ').next()).unwrap_or_default()
 }
 
 /// Builds the program as it was at `commit`, an id or a tag, and returns the binary; `None` if the
@@ -131,7 +106,7 @@ fn export(commit: &str, name: &str, source: &Path) -> Result<()> {
     let text = fs::read_to_string(&manifest)?;
     let version = text.lines().find(|line| line.starts_with("version = \""));
     let version = version.context("no version of the workspace")?;
-    // The numbers stay, because an agent learns from them which sockets its successor takes.
+    // The numbers stay, because an agent of 0.5 hands its sockets over by them.
     let text = text.replacen(version, &format!("{}-{name}\"", version.trim_end_matches('"')), 1);
     let (rest, _) = split_profiles(&text);
     let (_, profiles) = split_profiles(&fs::read_to_string(workspace().join("Cargo.toml"))?);

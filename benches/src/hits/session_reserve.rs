@@ -1,5 +1,5 @@
 //! Part `hits` with `--workload`: the engine with the session reserve and no prefix, beside the
-//! engine in the state version of 0.3.0.
+//! engine without a reserve, in state version 8.
 
 use std::fmt;
 

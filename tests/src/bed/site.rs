@@ -82,14 +82,7 @@ impl Bed {
         for node in bed.nodes.all() {
             let name = bed.nodes.name(node);
             bed.point_name(&format!("{name}.example"), &[node]);
-            let command = site.node_command(name)?;
-            // Releases before 0.4 refuse the option.
-            let is_released = binary != crate::binary()?;
-            bed.words.push(if is_released {
-                substitute(&command, " --session-reserve 50%", "")?
-            } else {
-                command
-            });
+            bed.words.push(site.node_command(name)?);
             bed.syncs.push(syncs.with_own_delay(name));
         }
         voters.iter().try_for_each(|node| bed.start_node(*node))?;

@@ -2,8 +2,7 @@
 
 usage: tests/stores/run.sh logouts
 
-All scenes play in one shop, in order. With PATIENCE=5 and the RAFTCACHED_BIN of release 0.4, the run
-shows which claims that release breaks.
+All scenes play in one shop, in order.
 """
 
 import contextlib

@@ -10,8 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Agent, BinaryClient, Certificates, Cluster, ClusterOptions, Fleet, RespClient, RespValue, Rng,
-    Said, alone, count, free_port, http, is_before, lacks_root, last_release, previous_binary,
-    quick, releases, seed, skip,
+    Said, alone, count, free_port, http, lacks_root, last_release, previous_binary, seed,
 };
 
 /// Method: arbitrary items are stored through the binary and the Redis protocol. Their backup is
@@ -73,38 +72,23 @@ fn arbitrary_items_survive_every_configuration() -> Result<()> {
     plain.node.finish()
 }
 
-/// Method: each release writes a backup for this build, and restores one of this build.
 #[test]
 #[ignore = "run by tests/run"]
-fn releases_and_this_build_read_each_others_backups() -> Result<()> {
+fn the_last_release_and_this_build_read_each_others_backups() -> Result<()> {
     let _alone = alone();
-    for release in if quick() { vec![last_release()] } else { releases() } {
-        let Some(binary) = previous_binary(release)? else {
-            skip(format_args!("release {release} is not available"));
-            continue;
-        };
-        let options = ClusterOptions { nodes: 1, binary: Some(binary), ..Default::default() };
-        let (old, new) = (Cluster::start_with(options)?, start("")?);
-        let dir = new.dir().display();
-        old.client(0)?.set("old", 7, 1000, b"cart=1")?;
-        run(&old, &format!("backup {dir}/old --from {}", client(&old)))?;
-        run(&new, &format!("restore {dir}/old --to {}", client(&new)))?;
-        ensure!(old.client(0)?.delete("old")?, "it was there");
-        run(&new, &format!("backup {dir}/new --from {}", client(&new)))?;
-        run(&old, &format!("restore {dir}/new --to {}", client(&old)))?;
-        let item = old.client(0)?.get("old")?.context(release)?;
-        ensure!((item.flags, &item.value[..]) == (7, b"cart=1"), "{release}: {item:?}");
-
-        // A node before 0.3 accepts no date after 2038, so the item arrives with the last one.
-        ensure!(ask(&new, "xs far 0 T4000000000\r\n")? == "HD", "not stored");
-        run(&new, &format!("backup {dir}/far --from {}", client(&new)))?;
-        let said = run(&new, &format!("restore {dir}/far --to {}", client(&old)))?.text;
-        ensure!(said.contains("January 2038") == is_before(release, "0.3"), "{release}: {said}");
-        ensure!(old.client(0)?.get("far")?.is_some(), "{release} has dropped the item");
-        old.finish()?;
-        new.finish()?;
+    let Some(binary) = previous_binary(last_release())? else { return Ok(()) };
+    let options = ClusterOptions { nodes: 1, binary: Some(binary), ..Default::default() };
+    let (old, new) = (Cluster::start_with(options)?, start("")?);
+    old.client(0)?.set("session", 7, 1000, b"cart=1")?;
+    for (from, to) in [(&old, &new), (&new, &old)] {
+        let file = from.dir().join("items");
+        run(from, &format!("backup {} --from {}", file.display(), client(from)))?;
+        ensure!(from.client(0)?.delete("session")?, "it was there");
+        run(to, &format!("restore {} --to {}", file.display(), client(to)))?;
+        let item = to.client(0)?.get("session")?.context("a miss")?;
+        ensure!((item.flags, &item.value[..]) == (7, b"cart=1"), "{item:?}");
     }
-    Ok(())
+    old.finish().and(new.finish())
 }
 
 /// Method: a node loses its items between two backups.

@@ -7,9 +7,9 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use cluster_tests::{
-    Cluster, Process, RespClient, TextClient, alone, binary, free_port, is_before, last_release,
+    Cluster, Process, RespClient, TextClient, alone, binary, free_port, last_release,
     previous_binary, wait_for,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -20,7 +20,7 @@ use nix::sys::signal::Signal;
 #[ignore = "run by tests/run"]
 fn alternating_databases_keep_their_connections() -> Result<()> {
     let states = (0..800).map(|it| State { user: 0, version: 2, database: it % 2 });
-    let (closed, _) = restart(Way::Store(4), &binary()?, states)?;
+    let (closed, _) = restart(Way::Store(4), [&binary()?; 2], states)?;
     ensure!(closed.is_empty(), "{} of 800 connections are closed", closed.len());
     Ok(())
 }
@@ -28,10 +28,25 @@ fn alternating_databases_keep_their_connections() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn each_connection_may_have_another_state() -> Result<()> {
+    keep_all_states([&binary()?; 2])
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn an_upgrade_and_a_rollback_keep_all_connections() -> Result<()> {
+    let (Some(old), new) = (previous_binary(last_release())?, binary()?) else { return Ok(()) };
+    keep_all_states([&old, &new]).context("the upgrade")?;
+    keep_all_states([&new, &old]).context("the rollback")
+}
+
+fn keep_all_states(programs: [&Path; 2]) -> Result<()> {
     for way in [Way::Store(16), Way::TakeOver] {
-        let (closed, log) = restart(way, &binary()?, all_states())?;
+        let (closed, log) = restart(way, programs, all_states())?;
         ensure!(closed.is_empty(), "{way:?}: {} connections are closed", closed.len());
-        ensure!(!log.contains("connections closed") && !log.contains("is older"), "{log}");
+        ensure!(
+            !log.contains("connections closed") && !log.contains("closes connections"),
+            "{log}"
+        );
     }
     Ok(())
 }
@@ -40,29 +55,8 @@ fn each_connection_may_have_another_state() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn a_warning_counts_the_connections_that_do_not_fit() -> Result<()> {
-    let (closed, log) = restart(Way::Store(3), &binary()?, all_states().take(10))?;
+    let (closed, log) = restart(Way::Store(3), [&binary()?; 2], all_states().take(10))?;
     ensure!(closed.len() == 10 && log.contains("must reconnect connections=11"), "{log}");
-    Ok(())
-}
-
-#[test]
-#[ignore = "run by tests/run"]
-fn a_rollback_to_the_last_release_keeps_all_connections() -> Result<()> {
-    roll_back(last_release())
-}
-
-/// Exactly those connections must close whose database the release cannot know.
-pub(crate) fn roll_back(release: &str) -> Result<()> {
-    let Some(old) = previous_binary(release)? else { return Ok(()) };
-    let is_unknown = |state: &State| is_before(release, "0.3") && state.database != 0;
-    let want: Vec<_> = all_states().filter(is_unknown).collect();
-    for way in [Way::TakeOver, Way::Store(4096)] {
-        let (closed, log) = restart(way, &old, all_states())?;
-        ensure!(closed == want, "{way:?}: {} are closed instead of {}", closed.len(), want.len());
-        let count = format!("connections={}", want.len());
-        let warns = log.lines().any(|line| line.contains("WARN") && line.ends_with(&count));
-        ensure!(want.is_empty() || warns, "{way:?}: {log}");
-    }
     Ok(())
 }
 
@@ -84,11 +78,11 @@ fn all_states() -> impl Iterator<Item = State> {
     (0..USERS * 32).map(|it| State { user: it / 32, version: 2 + it / 16 % 2, database: it % 16 })
 }
 
-/// Replaces an agent by the program `next`, with a Redis client in each state and a memcached
-/// client. Returns the states of the closed connections, and the log.
+/// Replaces an agent of the program `runs` by one of `next`, with a Redis client in each state and a
+/// memcached client. Returns the states of the closed connections, and the log.
 fn restart(
     way: Way,
-    next: &Path,
+    [runs, next]: [&Path; 2],
     states: impl Iterator<Item = State>,
 ) -> Result<(Vec<State>, String)> {
     let _alone = alone();
@@ -96,7 +90,7 @@ fn restart(
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max)?;
     let cluster = Cluster::start(1)?;
     let [program, users, log] = ["program", "users", "agent.log"].map(|it| cluster.dir().join(it));
-    symlink(binary()?, &program)?;
+    symlink(runs, &program)?;
     fs::write(&users, (0..USERS).map(|user| format!("u{user}:secret\n")).collect::<String>())?;
     let [port, redis, admin] = [free_port()?, free_port()?, free_port()?];
     let command = format!(

@@ -9,11 +9,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::{
     Agent, Cluster, ClusterOptions, Durability, Said, TextClient, alone, binary, http,
-    previous_binary, quick, releases, wait_for,
+    last_release, previous_binary, quick, wait_for,
 };
-use nix::sys::signal::Signal;
 
-use crate::rolling::finish_upgrade;
+use crate::rolling::replace;
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -149,17 +148,13 @@ fn a_reserve_keeps_unread_sessions_and_is_shown() -> Result<()> {
     [cluster, plain].into_iter().try_for_each(Cluster::finish)
 }
 
+/// Method: between the steps, clients cause evictions, on which old and new nodes must agree. The
+/// steps themselves must change no counter.
 #[test]
 #[ignore = "run by tests/run"]
 fn upgrading_a_full_cache_evicts_nothing() -> Result<()> {
-    releases().into_iter().try_for_each(|release| upgrade_full_cache(release).context(release))
-}
-
-/// Method: between the steps, clients cause evictions, on which old and new nodes must agree. The
-/// steps themselves must change no counter.
-fn upgrade_full_cache(release: &str) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary(release)? else { return Ok(()) };
+    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
     let (data, args) = (Some(Durability::Os), "-m 8".to_owned());
     let cluster = Cluster::start_with(ClusterOptions {
         data,
@@ -181,19 +176,13 @@ fn upgrade_full_cache(release: &str) -> Result<()> {
         }
         counters()
     };
-    for step in 0..=cluster.nodes() {
+    for step in 0..cluster.nodes() {
         let before = churn(step)?;
-        if step < cluster.nodes() {
-            cluster.signal(step, Signal::SIGTERM)?;
-            cluster.wait_exit(step, SOON)?;
-            cluster.restart_as(step, &binary()?)?;
-        } else {
-            finish_upgrade(&cluster, release)?;
-        }
+        replace(&cluster, step, &binary()?)?;
         let after = counters()?;
         ensure!(0 < before.0 && before == after, "step {step}: {before:?}, then {after:?}");
     }
-    churn(cluster.nodes() + 1)?;
+    churn(cluster.nodes())?;
     cluster.finish()
 }
 

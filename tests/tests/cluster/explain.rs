@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::{
-    Agent, Fleet, RespClient, Said, TextClient, free_port, http, lacks_root, previous_binary,
-    wait_for,
+    Agent, Fleet, RespClient, Said, TextClient, free_port, http, lacks_root, wait_for,
 };
 use serde_json::{Value, json};
 
@@ -186,28 +185,6 @@ fn resharding_brings_no_earlier_removal_back() -> Result<()> {
         ensure!(field(shop.admin, key, "/state")? == "unknown");
     }
     second.finish()?;
-    fleet.finish()
-}
-
-#[test]
-#[ignore = "run by tests/run"]
-fn nodes_without_a_history_are_named() -> Result<()> {
-    let Some(old) = previous_binary("d58cc884")? else { return Ok(()) };
-    let fleet = Fleet::new(3)?;
-    (0..3).try_for_each(|node| fleet.start_version(&old, node, &fleet.join(3)))?;
-    fleet.wait_members(&fleet.all(), PATIENCE)?;
-    let shop = Shop::start(&fleet, &fleet.peers(3), "")?;
-    shop.send("SET a v;SET b v;DEL b")?;
-    explain(&fleet, shop.admin, "a")?.check(0, "EXISTS: 1 B, never expires")?;
-    explain(&fleet, shop.admin, "b")?.check(1, "n1: it runs a version before 0.4")?;
-    explain(&fleet, fleet.admin_port(0), "b")?.check(1, "a version before 0.4")?;
-    fleet.kill(2)?;
-    fleet.start(2, &fleet.join(3))?;
-    fleet.wait_ready(2, PATIENCE)?;
-    ensure!(fleet.client(0)?.delete("a")?);
-    let said = explain(&fleet, fleet.admin_port(2), "a")?;
-    said.check(0, "node n1")?;
-    said.check(0, "n2: it runs a version before 0.4")?;
     fleet.finish()
 }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Agent, ClientError, Cluster, ClusterOptions, Durability, FileSystem, LoopDisk, Rng, TextClient,
-    alone, data_files, free_port, http, is_before, lacks_root, previous_binary, releases, wait_for,
+    alone, data_files, free_port, http, lacks_root, last_release, previous_binary, wait_for,
 };
 use nix::sys::signal::Signal;
 
 /// Method: a client counts and stores through an agent until it is refused. Then that agent and
-/// those of the releases offer more than the log's reserve, and read after each write. Probes that
+/// one of the last release offer more than the log's reserve, and read after each write. Probes that
 /// exclude writes must succeed meanwhile, and fail once the quorum is lost.
 #[test]
 #[ignore = "run by tests/run"]
@@ -27,12 +27,8 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
     let admin_port = free_port()?;
     let options = format!("{PATIENT} --admin-listen 127.0.0.1:{admin_port}");
     let mut agents = vec![Agent::start(&cluster.peers(3), dir.path(), &options)?];
-    let mut refusals = vec![NO_SPACE];
-    for release in releases() {
-        refusals.push(if is_before(release, "0.2") { "SERVER_ERROR" } else { NO_SPACE });
-        let binary = previous_binary(release)?.context("the release is not in this checkout")?;
-        agents.push(Agent::start_as(&binary, &cluster.peers(3), dir.path(), PATIENT)?);
-    }
+    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
+    agents.push(Agent::start_as(&old, &cluster.peers(3), dir.path(), PATIENT)?);
     let connect = |agent: &Agent| TextClient::connect_within(agent.port(), SOON);
     let mut clients = agents.iter().map(connect).collect::<Result<Vec<_>, _>>()?;
     clients.iter_mut().try_for_each(|client| client.set("count", 0, 0, b"0"))?;
@@ -54,10 +50,11 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
     })?;
     let mut admin_ports = (0..3).map(|node| cluster.admin_port(node)).chain([admin_port]);
     admin_ports.try_for_each(|port| wait_probes(&cluster, port, true))?;
-    for (number, (client, want)) in clients.iter_mut().zip(refusals).enumerate() {
+    for (number, client) in clients.iter_mut().enumerate() {
         for _ in 0..150 {
             let reply = client.set("count", 0, 0, &value);
-            let is_refused = matches!(&reply, Err(ClientError::Refused(why)) if why.contains(want));
+            let is_refused =
+                matches!(&reply, Err(ClientError::Refused(why)) if why.contains(NO_SPACE));
             ensure!(is_refused, "agent {number}: {reply:?}");
             let read = client.get("count")?.context("a false miss")?.value;
             ensure!(read == count.to_string().as_bytes(), "a refused write has taken effect");

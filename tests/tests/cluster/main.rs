@@ -64,7 +64,6 @@ mod new_connections;
 mod no_false_alarm;
 mod no_spurious_election;
 mod observability;
-mod omitted_fields;
 mod operator;
 mod operators_day;
 mod operators_view;

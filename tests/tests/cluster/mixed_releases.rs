@@ -1,12 +1,12 @@
-//! Nodes of a release and of this build share one cluster, and each version leads the other.
+//! Nodes of the last release and of this build share one cluster, and each version leads the other.
 
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Durability, Writers, alone, binary, previous_binary, releases,
-    wait_for,
+    Agent, Cluster, ClusterOptions, Durability, Writers, alone, binary, last_release,
+    previous_binary, wait_for,
 };
 
 use crate::follower_snapshot::{outgrow_the_log, snapshots_received};
@@ -15,34 +15,27 @@ use crate::rolling::replace;
 #[test]
 #[ignore = "run by tests/run"]
 fn both_versions_lead_and_follow_in_memory() -> Result<()> {
-    with_each_release(None)
+    upgrade_and_roll_back(None)
 }
 
 #[test]
 #[ignore = "run by tests/run"]
 fn both_versions_lead_and_follow_with_disks() -> Result<()> {
-    with_each_release(Some(Durability::Fsync))
+    upgrade_and_roll_back(Some(Durability::Fsync))
 }
 
-fn with_each_release(data: Option<Durability>) -> Result<()> {
+/// Method: clients write and read through an agent of each version, and any error fails the test.
+/// A cluster of the release is upgraded node by node, and then rolled back. On the way, each version
+/// has the majority once, and [`Mixed::exercise`] runs. At the end every write is read.
+fn upgrade_and_roll_back(data: Option<Durability>) -> Result<()> {
     let _alone = alone();
-    for commit in releases() {
-        let Some(old) = previous_binary(commit)? else { return Ok(()) };
-        println!("beside {commit}");
-        upgrade_and_roll_back(&old, &binary()?, data)
-            .with_context(|| format!("beside {commit}"))?;
-    }
-    Ok(())
-}
-
-/// Method: clients write and read through an agent, and any error fails the test. A cluster of the
-/// release is upgraded node by node, and then rolled back. On the way, each version has the
-/// majority once, and [`Mixed::exercise`] runs. At the end every write is read.
-fn upgrade_and_roll_back(old: &Path, new: &Path, data: Option<Durability>) -> Result<()> {
+    let (Some(old), new) = (previous_binary(last_release())?, binary()?) else { return Ok(()) };
+    let (old, new) = (old.as_path(), new.as_path());
     let binary = Some(old.to_owned());
     let cluster = Cluster::start_with(ClusterOptions { data, binary, ..Default::default() })?;
     let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
-    let writers = Writers::new(vec![agent.port()]);
+    let old_agent = Agent::start_as(old, &cluster.peers(3), cluster.dir(), "")?;
+    let writers = Writers::new(vec![agent.port(), old_agent.port()]);
     writers.during("w", || {
         for runs @ [first, _] in [[new, old], [old, new]] {
             let has_disks = data.is_some();

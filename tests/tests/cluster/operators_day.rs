@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Certificates, Fleet, Manual, TextClient, alone, binary, previous_binary, releases, wait_for,
+    Certificates, Fleet, Manual, TextClient, alone, binary, last_release, previous_binary, wait_for,
 };
 
 #[test]
@@ -76,23 +76,17 @@ fn two_of_three_are_down() -> Result<()> {
 }
 
 /// Method: `tests/machines/upgrade.py` installs the package of the last release on four machines
-/// with systemd. An ordinary user types the page there, while a client uses the agent. The full
-/// form also upgrades from the releases before, whose agents need other commands.
+/// with systemd. An ordinary user types the page there, while a client uses the agent.
 #[test]
 #[ignore = "run by tests/run"]
 fn an_upgrade() -> Result<()> {
     let _alone = alone();
     ensure!(!Page::read("upgrade")?.commands.is_empty(), "the page has no commands");
-    releases().into_iter().try_for_each(|commit| upgrade_from(commit).context(commit))
-}
-
-fn upgrade_from(commit: &str) -> Result<()> {
-    let Some(old) = previous_binary(commit)? else { return Ok(()) };
+    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
     let output = Command::new(root().join("tests/machines/run.sh"))
         .arg("upgrade")
-        .env("OLD_COMMIT", commit)
+        .env("OLD_COMMIT", last_release())
         .env("OLD_BIN", old)
-        .env("HAS_OLDER_STATE", cluster_tests::has_older_state(commit).to_string())
         .env("RAFTCACHED_BIN", binary()?)
         .stderr(Stdio::inherit())
         .output()?;

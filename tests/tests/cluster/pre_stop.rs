@@ -4,7 +4,8 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
@@ -21,32 +22,46 @@ use nix::sys::signal::Signal;
 #[ignore = "run by tests/run"]
 fn keeps_waiting_while_a_node_is_down() -> Result<()> {
     let troubles = [Trouble::SilentDns, Trouble::Pause, Trouble::RefusedDrain];
-    side_by_side(&binary()?, &troubles, |pods, trouble| {
-        let cluster = &pods.cluster;
-        cluster.kill(0)?;
-        cluster.leader()?;
-        pods.set_dns(if trouble == Trouble::SilentDns { SILENT } else { NO_POD_IS_READY })?;
-        let mut hook = pods.start_hook(1)?;
-        check_waits(&mut hook, Duration::from_secs(1))?;
-        match trouble {
-            Trouble::SilentDns => {}
-            Trouble::Pause => cluster.signal(2, Signal::SIGSTOP)?,
-            Trouble::RefusedDrain => cluster.drain(2, "--strict-quorum-check")?.check(4, "")?,
-        }
-        check_waits(&mut hook, TROUBLE_LASTS)?;
-        cluster.signal(2, Signal::SIGCONT)?;
-        cluster.restart(0)?;
-        ensure!(hook.wait(SOON)?.success(), "{}", hook.output()?);
-        ensure!(cluster.wait_exit(1, SOON)?.success(), "the drain failed");
-        wait_every(LOOK_EVERY, "the item", SOON, || cluster.expect(&[0, 2], b"alice"))
-    })
+    side_by_side(&[Versions::current()?], &troubles, wait_for_a_dead_node)
+}
+
+/// Method: pods of this manifest have the last release's image, and the reverse. DNS knows only
+/// the Services of this manifest.
+#[test]
+#[ignore = "run by tests/run"]
+fn keeps_waiting_and_stops_with_the_last_release() -> Result<()> {
+    let Some(mixed) = Versions::mixed()? else { return Ok(()) };
+    side_by_side(&mixed, &[Trouble::RefusedDrain], wait_for_a_dead_node)?;
+    side_by_side(&mixed, &[1], |pods, dead_count| pods.delete_all(dead_count, SILENT, SOON))
+}
+
+fn wait_for_a_dead_node(pods: &Pods, trouble: Trouble) -> Result<()> {
+    let cluster = &pods.cluster;
+    cluster.kill(0)?;
+    cluster.leader()?;
+    pods.set_dns(if trouble == Trouble::SilentDns { SILENT } else { NO_POD_IS_READY })?;
+    let mut hook = pods.start_hook(1)?;
+    check_waits(&mut hook, Duration::from_secs(1))?;
+    match trouble {
+        Trouble::SilentDns => {}
+        Trouble::Pause => cluster.signal(2, Signal::SIGSTOP)?,
+        Trouble::RefusedDrain => cluster.drain(2, "--strict-quorum-check")?.check(4, "")?,
+    }
+    check_waits(&mut hook, TROUBLE_LASTS)?;
+    cluster.signal(2, Signal::SIGCONT)?;
+    cluster.restart(0)?;
+    ensure!(hook.wait(SOON)?.success(), "{}", hook.output()?);
+    ensure!(cluster.wait_exit(1, SOON)?.success(), "the drain failed");
+    wait_every(LOOK_EVERY, "the item", SOON, || cluster.expect(&[0, 2], b"alice"))
 }
 
 /// Method: all running pods are deleted at once, with none or one dead, and without help from DNS.
 #[test]
 #[ignore = "run by tests/run"]
 fn whole_cluster_stops() -> Result<()> {
-    side_by_side(&binary()?, &[0, 1], |pods, dead_count| pods.delete_all(dead_count, SILENT, SOON))
+    side_by_side(&[Versions::current()?], &[0, 1], |pods, dead_count| {
+        pods.delete_all(dead_count, SILENT, SOON)
+    })
 }
 
 /// Method: two nodes are dead. The third waits for longer than DNS caches last, unless DNS works
@@ -54,23 +69,39 @@ fn whole_cluster_stops() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn only_an_uninstall_ends_the_wait_without_a_quorum() -> Result<()> {
-    side_by_side(&binary()?, &[UNINSTALLED, NO_POD_IS_READY, SILENT, FAILING], |pods, dns| {
+    let play = |pods: &Pods, dns| {
         if dns == UNINSTALLED {
             return pods.delete_all(2, dns, DNS_DECIDES_WITHIN);
         }
         (0..2).try_for_each(|node| pods.cluster.kill(node))?;
         pods.set_dns(dns)?;
         check_waits(&mut pods.start_hook(2)?, DNS_DECIDES_WITHIN)
-    })
+    };
+    side_by_side(&[Versions::current()?], &[UNINSTALLED, NO_POD_IS_READY, SILENT, FAILING], play)?;
+    let Some(mixed) = Versions::mixed()? else { return Ok(()) };
+    side_by_side(&mixed, &[UNINSTALLED, NO_POD_IS_READY], play)
 }
 
-#[test]
-#[ignore = "run by tests/run"]
-fn the_last_release_scales_to_zero() -> Result<()> {
-    let Some(release) = previous_binary(last_release())? else { return Ok(()) };
-    side_by_side(&release, &[1], |pods, dead_count| {
-        pods.delete_all(dead_count, NO_POD_IS_READY, DNS_DECIDES_WITHIN)
-    })
+/// The program in a pod's image, and the hook in its manifest.
+struct Versions {
+    program: PathBuf,
+    hook: String,
+}
+
+impl Versions {
+    fn current() -> Result<Self> {
+        let hook = hook_text(include_str!("../../../dist/kubernetes/raftcached.yaml"))?;
+        Ok(Self { program: binary()?, hook })
+    }
+
+    fn mixed() -> Result<Option<[Self; 2]>> {
+        let Some(program) = previous_binary(last_release())? else { return Ok(None) };
+        let file = format!("{}:dist/kubernetes/raftcached.yaml", last_release());
+        let hook = hook_text(str::from_utf8(
+            &Command::new("git").args(["show", &file]).output()?.stdout,
+        )?)?;
+        Ok(Some([Self { program, ..Self::current()? }, Self { hook, ..Self::current()? }]))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,23 +115,25 @@ enum Trouble {
 
 /// Plays each case with and without disks. All run at once, because they mostly wait.
 fn side_by_side<T: Copy + Send + std::fmt::Debug>(
-    program: &Path,
+    versions: &[Versions],
     cases: &[T],
     play: fn(&Pods, T) -> Result<()>,
 ) -> Result<()> {
     let _alone = alone();
     thread::scope(|scope| {
         let mut runs = Vec::new();
-        for data in [None, Some(Durability::Os)] {
+        for (versions, data) in
+            versions.iter().flat_map(|it| [(it, None), (it, Some(Durability::Os))])
+        {
             for &case in cases {
                 let run = scope.spawn(move || {
-                    let pods = Pods::start(program, data)?;
+                    let pods = Pods::start(versions, data)?;
                     let began = Instant::now();
                     play(&pods, case)?;
                     println!("{case:?}, disks {data:?}: {:.1?}", began.elapsed());
                     pods.cluster.finish()
                 });
-                runs.push((format!("{case:?}, disks {data:?}"), run));
+                runs.push((format!("{:?}, {case:?}, disks {data:?}", versions.program), run));
             }
         }
         runs.into_iter().try_for_each(|(title, run)| {
@@ -113,20 +146,21 @@ fn side_by_side<T: Copy + Send + std::fmt::Debug>(
 struct Pods {
     cluster: Cluster,
     programs: PathBuf,
+    hook: String,
 }
 
 impl Pods {
-    fn start(program: &Path, data: Option<Durability>) -> Result<Self> {
+    fn start(Versions { program, hook }: &Versions, data: Option<Durability>) -> Result<Self> {
         // Many clusters share the processor.
         let args = "--heartbeat 100 --election-timeout 300..450".to_owned();
-        let binary = Some(program.to_owned());
+        let binary = Some(program.clone());
         let options = ClusterOptions { binary, args, data, ..ClusterOptions::default() };
         let cluster = Cluster::start_with(options)?;
         cluster.store(0, b"alice")?;
         let programs = cluster.dir().join("bin");
         fs::create_dir(&programs)?;
         symlink(program, programs.join("raftcached"))?;
-        Ok(Self { cluster, programs })
+        Ok(Self { cluster, programs, hook: hook.clone() })
     }
 
     fn set_dns(&self, script: &str) -> Result<()> {
@@ -138,7 +172,7 @@ impl Pods {
     fn start_hook(&self, node: usize) -> Result<Process> {
         let path = format!("PATH={}:{}", self.programs.display(), env::var("PATH")?);
         let admin = format!("RAFTCACHED_ADMIN=127.0.0.1:{}", self.cluster.admin_port(node));
-        let words = [&path, &admin, "RAFTCACHED_HEALTH_EXCLUDE=write", "sh", "-c", &hook_text()?];
+        let words = [&path, &admin, "RAFTCACHED_HEALTH_EXCLUDE=write", "sh", "-c", &self.hook];
         Process::spawn("env", words, &self.cluster.dir().join(format!("hook-{node}.log")))
     }
 
@@ -172,9 +206,7 @@ fn check_waits(hook: &mut Process, time: Duration) -> Result<()> {
 }
 
 /// The block scalar below `preStop`. Stage `kubernetes` checks that the chart has the same.
-fn hook_text() -> Result<String> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/kubernetes/raftcached.yaml");
-    let manifest = fs::read_to_string(path)?;
+fn hook_text(manifest: &str) -> Result<String> {
     let (_, hook) = manifest.split_once("preStop:").context("the manifest has no hook")?;
     let (_, block) = hook.split_once("- |\n").context("the hook has no script")?;
     let indent = " ".repeat(block.len() - block.trim_start().len());

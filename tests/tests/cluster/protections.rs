@@ -5,22 +5,14 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{
-    Agent, Fleet, TextClient, alone, free_port, last_release, previous_binary, wait_for,
-};
+use cluster_tests::{Agent, Fleet, TextClient, alone, free_port, wait_for};
 
-/// Method: all nodes have `-F`. Under two leaders, clients flush through n1 and through agents
+/// Method: all nodes have `-F`. Under two leaders, clients flush through n1 and through an agent
 /// without `-F`, between two writes that are sent at once and so share the flush's batch.
 #[test]
 #[ignore = "run by tests/run"]
 fn no_endpoint_flushes_a_cluster_that_forbids_it() -> Result<()> {
-    flush_cluster(last_release(), REFUSED)
-}
-
-/// An agent of `release` must reply to a flush with `old_refusal`.
-pub(crate) fn flush_cluster(release: &str, old_refusal: &str) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary(release)? else { return Ok(()) };
     let fleet = Fleet::new(3)?;
     for node in fleet.all() {
         fleet.start(node, &format!("{} -F", fleet.join(3)))?;
@@ -29,18 +21,13 @@ pub(crate) fn flush_cluster(release: &str, old_refusal: &str) -> Result<()> {
     let redis = free_port()?;
     let listen = format!("--redis-listen 127.0.0.1:{redis}");
     let agent = Agent::start(&fleet.peers(3), fleet.dir(), &listen)?;
-    let released = Agent::start_as(&old, &fleet.peers(3), fleet.dir(), "")?;
     fleet.store(0, b"cart")?;
     for leader in [1, 0] {
         fleet.move_leader(0, leader)?;
-        for (port, refusal) in [
-            (fleet.client_port(0), REFUSED),
-            (agent.port(), REFUSED),
-            (released.port(), old_refusal),
-        ] {
+        for port in [fleet.client_port(0), agent.port()] {
             let requests = b"set a 0 0 1\r\n1\r\nflush_all\r\nflush_all 1\r\nincr a 1\r\n";
             let replies = lines(port, requests, 4)?;
-            ensure!(replies == ["STORED", refusal, refusal, "2"], "{replies:?}");
+            ensure!(replies == ["STORED", REFUSED, REFUSED, "2"], "{replies:?}");
         }
         let replies = lines(redis, b"*1\r\n$7\r\nFLUSHDB\r\n*1\r\n$8\r\nFLUSHALL\r\n", 2)?;
         ensure!(replies.iter().all(|it| it.starts_with("-NOPERM")), "{replies:?}");
@@ -76,13 +63,7 @@ fn a_node_without_the_option_still_flushes() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn no_agent_flushes_shards_that_forbid_it() -> Result<()> {
-    flush_shards(last_release(), REFUSED)
-}
-
-/// The reply of an agent of `release` to a flush must begin with `old_refusal`.
-pub(crate) fn flush_shards(release: &str, old_refusal: &str) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary(release)? else { return Ok(()) };
     let fleet = Fleet::new(2)?;
     for node in fleet.all() {
         fleet.start(node, &format!("-F --join {}", fleet.peer(node)))?;
@@ -106,12 +87,6 @@ pub(crate) fn flush_shards(release: &str, old_refusal: &str) -> Result<()> {
         status.check(0, "(this one)")
     })?;
     flush()?;
-    let released = Agent::start_as(&old, &fleet.peer(0), fleet.dir(), "")?;
-    // The reads make the released agent learn the map.
-    let mut reader = TextClient::connect(released.port())?;
-    keys().try_for_each(|key| reader.get(&key).map(drop))?;
-    let replies = lines(released.port(), b"flush_all\r\n", 1)?;
-    ensure!(replies.iter().all(|it| it.starts_with(old_refusal)), "{replies:?}");
     for key in keys() {
         ensure!(client.get(&key)?.is_some(), "{key} is lost");
     }

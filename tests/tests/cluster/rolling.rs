@@ -1,16 +1,14 @@
 //! Nodes are ended and started again one after the other, as for an upgrade: clients that connect
 //! elsewhere when their connection is closed see no error.
 
-use std::iter;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
     Agent, Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers,
-    alone, binary, count, has_older_state, http, is_before, previous_binary, releases,
+    alone, binary, count, last_release, previous_binary,
 };
 use nix::sys::signal::Signal;
 
@@ -18,7 +16,7 @@ use nix::sys::signal::Signal;
 #[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
     let same = binary()?;
-    roll(Some(Durability::Fsync), &same, &rounds(|_| same.clone()), None)
+    roll(Some(Durability::Fsync), &same, &rounds(|_| same.clone()))
 }
 
 /// In memory, each restart makes a new replica, which takes its predecessor's vote before it is
@@ -27,41 +25,29 @@ fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
 #[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
     let same = binary()?;
-    roll(None, &same, &rounds(|_| same.clone()), None)
+    roll(None, &same, &rounds(|_| same.clone()))
 }
 
-/// Method: an earlier version of the program begins; it is replaced node by node by this one, then
-/// this one by the earlier one. Data directories stay; without them, each start is a new replica.
+/// Method: the last release begins; it is replaced node by node by this build, then this build by
+/// the release. Data directories stay; without them, each start is a new replica.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_rolling_upgrade_and_downgrade_goes_unnoticed() -> Result<()> {
-    for commit in releases() {
-        let Some(old) = previous_binary(commit)? else {
-            return Ok(());
-        };
-        println!("upgrade from {commit} and back");
-        let both_ways = [binary()?, old.clone()];
-        let forgiven = is_before(commit, "0.2").then_some(&old);
-        for data in [Some(Durability::Fsync), None] {
-            roll(data, &old, &both_ways, forgiven)
-                .with_context(|| format!("{commit}, {data:?}"))?;
-        }
-    }
-    Ok(())
+    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
+    let both_ways = [binary()?, old.clone()];
+    roll(Some(Durability::Fsync), &old, &both_ways).context("with disks")?;
+    roll(None, &old, &both_ways).context("in memory")
 }
 
-/// Method: an agent of each release asks nodes of this version, and the reverse. A client counts up
-/// on one connection while the leader is killed.
+/// Method: an agent of the last release asks nodes of this build, and the reverse. A client counts
+/// up on one connection while the leader is killed.
 #[test]
 #[ignore = "run by tests/run"]
 fn agents_and_nodes_of_different_releases_work_together() -> Result<()> {
     let _alone = alone();
-    for commit in releases() {
-        let Some(old) = previous_binary(commit)? else { return Ok(()) };
-        count_through_a_kill(&old, &binary()?).with_context(|| format!("agent of {commit}"))?;
-        count_through_a_kill(&binary()?, &old).with_context(|| format!("nodes of {commit}"))?;
-    }
-    Ok(())
+    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
+    count_through_a_kill(&old, &binary()?).context("the agent is old")?;
+    count_through_a_kill(&binary()?, &old).context("the nodes are old")
 }
 
 fn count_through_a_kill(agent: &Path, nodes: &Path) -> Result<()> {
@@ -98,32 +84,22 @@ fn rounds(binary: impl Fn(u64) -> PathBuf) -> Vec<PathBuf> {
 /// one is ready and some writes have been acknowledged. Any error or disorderly close fails the
 /// test. Items from before the first restart must be unchanged on each restarted node. At the end
 /// every write is read through every node.
-///
-/// Failures are tolerated while the old binary `forgiven` stops, which is not under test.
-fn roll(
-    data: Option<Durability>,
-    first: &PathBuf,
-    rounds: &[PathBuf],
-    forgiven: Option<&PathBuf>,
-) -> Result<()> {
+fn roll(data: Option<Durability>, first: &Path, rounds: &[PathBuf]) -> Result<()> {
     let _alone = alone();
     let binary = Some(first.to_owned());
     let cluster = Cluster::start_with(ClusterOptions { data, binary, ..Default::default() })?;
     let writers = Writers::roaming(cluster.client_ports());
-    let Writers { journal, partings, forgiving, .. } = &writers;
+    let Writers { journal, partings, .. } = &writers;
     let mut pauses = Figures::default();
     let stored = store_items(cluster.client_port(0))?;
     let steady = Undisturbed::now();
     writers.during("w", || {
         writers.wait_more(200)?;
-        let runs = iter::once(first).chain(rounds);
-        runs.zip(rounds).try_for_each(|(runs, binary)| {
+        rounds.iter().try_for_each(|binary| {
             (0..cluster.nodes()).try_for_each(|node| {
                 journal.take_longest();
-                forgiving.store(forgiven == Some(runs), Ordering::SeqCst);
                 replace(&cluster, node, binary)?;
                 writers.wait_more(200)?;
-                forgiving.store(false, Ordering::SeqCst);
                 pauses.push(journal.take_longest());
                 check_items(cluster.client_port(node), &stored)
             })
@@ -134,9 +110,7 @@ fn roll(
     println!("{data:?}: longest pause of each restart: {pauses}");
     let (closed, crossed) = (partings.closed(), partings.crossed());
     println!("acknowledged: {}, {closed} closes, {crossed} crossed", journal.acknowledged());
-    println!("not in good order: {} ends of the previous version", partings.failed());
-    let ended = partings.closed() + partings.failed();
-    ensure!(pauses.count() as u64 <= ended, "clients were not at every node");
+    ensure!(pauses.count() as u64 <= closed, "clients were not at every node");
     // A stalled client sends long after it saw the connection open, and crosses closes.
     if 2.max(closed / 10) < crossed {
         steady.excuse(&format!("{crossed} of {closed} closes crossed a request"))?;
@@ -171,17 +145,6 @@ pub(crate) fn replace(cluster: &Cluster, node: usize, binary: &Path) -> Result<(
     ensure!(ended.code() == Some(0), "{}: {ended}", cluster.name(node));
     cluster.restart_as(node, binary)?;
     cluster.wait_ready(node, SOON)
-}
-
-/// Finishes an upgrade from `release`. With the same state version, nothing may be left to finish.
-pub(crate) fn finish_upgrade(cluster: &Cluster, release: &str) -> Result<()> {
-    let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
-    if has_older_state(release) {
-        ensure!(reply.code == 200, "{reply:?}");
-    } else {
-        ensure!(reply.body.contains("there is no upgrade to finish"), "{reply:?}");
-    }
-    Ok(())
 }
 
 const SOON: Duration = Duration::from_secs(30);

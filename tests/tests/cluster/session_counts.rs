@@ -11,7 +11,7 @@ use cluster_tests::{
 /// moves to this build.
 #[test]
 #[ignore = "run by tests/run"]
-fn a_follower_shows_the_leaders_counts_unless_that_is_too_old() -> Result<()> {
+fn a_follower_shows_the_leaders_counts() -> Result<()> {
     let Some(old) = previous_binary(last_release())? else { return Ok(()) };
     let (fleet, admin) = (Fleet::new(3)?, free_port()?);
     fleet.start_version(&old, 0, &fleet.join(3))?;
@@ -26,7 +26,7 @@ fn a_follower_shows_the_leaders_counts_unless_that_is_too_old() -> Result<()> {
     ensure!(client.line()? == "OK");
     client.set("sess:0", 0, 0, b"back")?;
     let ask = |port, words| fleet.run(&format!("{words} --admin 127.0.0.1:{port}"));
-    for (leader, counter) in [(0, "counted by n3"), (1, "counted by n2")] {
+    for (leader, counter) in [(0, "counted by n1"), (1, "counted by n2")] {
         fleet.move_leader(0, leader)?;
         wait_for(counter, SOON, || {
             let said = ask(fleet.admin_port(2), "status")?;

@@ -7,9 +7,8 @@ use cluster_tests::{
     Agent, Cluster, ClusterOptions, Process, TextClient, alone, binary, free_port, last_release,
     previous_binary, wait_for,
 };
-use nix::sys::signal::Signal;
 
-use crate::rolling::finish_upgrade;
+use crate::rolling::replace;
 
 /// The output of an agent that refuses these clusters.
 fn refusal(first: &Cluster, clusters: &[&Cluster]) -> Result<String> {
@@ -98,24 +97,13 @@ fn two_clusters_share_the_keys() -> Result<()> {
     second.finish()
 }
 
+/// Method: an agent and two clusters of the last release share the keys. A new agent that lists one
+/// of them must find the items. After the upgrade, every endpoint finds all items.
 #[test]
 #[ignore = "run by tests/run"]
 fn clusters_of_the_last_release_keep_their_map_through_an_upgrade() -> Result<()> {
-    upgrade_two_clusters(last_release(), Sharing::ByMap)
-}
-
-/// How the clusters of a release share the keys.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sharing {
-    ByParts,
-    ByMap,
-}
-
-/// Method: an agent and two clusters of a release share the keys. A new agent must find the items;
-/// without a map, it must refuse any other list. After the upgrade, every endpoint finds all items.
-pub(crate) fn upgrade_two_clusters(release: &str, sharing: Sharing) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary(release)? else { return Ok(()) };
+    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
     let data = Some(cluster_tests::Durability::Os);
     let options =
         ClusterOptions { nodes: 1, binary: Some(old.clone()), data, ..Default::default() };
@@ -123,25 +111,9 @@ pub(crate) fn upgrade_two_clusters(release: &str, sharing: Sharing) -> Result<()
     let lists = format!("{};{}", first.peers(1), second.peers(1));
     let old_agent = Agent::start_as(&old, &lists, first.dir(), "")?;
     TextClient::connect(old_agent.port())?.store_sessions(&keys(), 10)?;
-    let agent = Agent::start(&lists, first.dir(), "")?;
-    ensure!(found(agent.port())? == 40);
-    if sharing == Sharing::ByParts {
-        for clusters in [&[&second, &first][..], &[&first]] {
-            let said = refusal(&first, clusters)?;
-            ensure!(said.contains("every agent needs all 2 clusters"), "{said}");
-        }
-    } else {
-        let of_second = Agent::start(&second.peers(1), first.dir(), "")?;
-        ensure!(found(of_second.port())? == 40, "a false miss");
-    }
-
-    for cluster in [&first, &second] {
-        cluster.signal(0, Signal::SIGTERM)?;
-        cluster.wait_exit(0, SOON)?;
-        cluster.restart_as(0, &binary()?)?;
-        cluster.wait_ready(0, SOON)?;
-        finish_upgrade(cluster, release)?;
-    }
+    let agent = Agent::start(&second.peers(1), first.dir(), "")?;
+    ensure!(found(agent.port())? == 40, "a false miss");
+    [&first, &second].into_iter().try_for_each(|cluster| replace(cluster, 0, &binary()?))?;
     for port in [first.client_port(0), second.client_port(0), agent.port(), old_agent.port()] {
         ensure!(found(port)? == 40, "a false miss");
     }

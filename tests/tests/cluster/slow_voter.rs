@@ -1,32 +1,14 @@
 //! An election ends although it needs the vote of a node with a slow disk.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster_tests::{
-    Fleet, SlowSyncs, Undisturbed, alone, binary, count, last_release, previous_binary, wait_for,
-};
+use cluster_tests::{Fleet, SlowSyncs, Undisturbed, alone, count, wait_for};
 
+/// Method: in each of `ROUNDS`, the slow node's syncs are delayed, and the leader is killed.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_leader_is_elected_beside_one_slow_disk() -> Result<()> {
-    let this = binary()?;
-    kill_leaders(&this, &this)
-}
-
-#[test]
-#[ignore = "run by tests/run"]
-fn one_survivor_of_this_build_is_enough() -> Result<()> {
-    let (this, Some(release)) = (binary()?, previous_binary(last_release())?) else {
-        return Ok(());
-    };
-    kill_leaders(&this, &release)?;
-    kill_leaders(&release, &this)
-}
-
-/// Method: in each of `ROUNDS`, the slow node's syncs are delayed, and the leader is killed.
-fn kill_leaders(fast: &Path, slow: &Path) -> Result<()> {
     let _alone = alone();
     let mut fleet = Fleet::new(3)?;
     let syncs = SlowSyncs::build(fleet.dir(), "syncs")?;
@@ -34,7 +16,7 @@ fn kill_leaders(fast: &Path, slow: &Path) -> Result<()> {
     let start = |node| {
         let dir = fleet.dir().join(fleet.name(node));
         let options = format!("{} --data-dir {}", fleet.join(3), dir.display());
-        fleet.start_version(if node == SLOW { slow } else { fast }, node, &options)
+        fleet.start(node, &options)
     };
     [FAST, SLOW].into_iter().try_for_each(start)?;
     for (sync_ms, within_s) in [(200, 2), (500, 10)] {

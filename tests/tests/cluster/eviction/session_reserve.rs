@@ -1,7 +1,7 @@
 //! `--session-reserve` keeps sessions without a configured prefix.
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Agent, Cluster, Fleet, TextClient, alone, binary, previous_binary, wait_for};
+use cluster_tests::{Agent, Cluster, Fleet, TextClient, alone, wait_for};
 
 use super::{FULL, LEN, SOON, all_found, grow, start, stat, store};
 
@@ -31,43 +31,6 @@ fn sessions_stay_through_a_snapshot_and_a_move() -> Result<()> {
     SESSIONS.iter().try_for_each(|prefix| all_found(client, prefix, IDS))?;
     [&old, &new].into_iter().try_for_each(|cluster| cluster.wait_equal(SOON).map(drop))?;
     [old, new].into_iter().try_for_each(Cluster::finish)
-}
-
-/// Method: all nodes get the option and a prefix before the upgrade is finished. One then rolls
-/// back, which fails if the log has the session reserve.
-#[test]
-#[ignore = "run by tests/run"]
-fn the_reserve_begins_when_the_upgrade_is_finished() -> Result<()> {
-    let _alone = alone();
-    let (Some(old), new) = (previous_binary("d58cc884")?, binary()?) else { return Ok(()) };
-    let fleet = Fleet::new(3)?;
-    let start = |program, node, options: &str| {
-        let disk = format!("--durability os --data-dir {}/data{node}", fleet.dir().display());
-        fleet.start_version(program, node, &format!("{} -m 16 {disk} {options}", fleet.join(3)))
-    };
-    let restart = |program, node, options| {
-        fleet.kill(node)?;
-        start(program, node, options)?;
-        fleet.wait_ready(node, SOON)
-    };
-    (0..3).try_for_each(|node| start(&old, node, ""))?;
-    fleet.wait_members(&fleet.all(), SOON)?;
-    SESSIONS.iter().try_for_each(|prefix| store(&mut fleet.client(0)?, prefix, IDS, LEN))?;
-
-    let options = format!("{OPTION} --reserve tokens/=2m");
-    (0..3).try_for_each(|node| restart(&new, node, &options))?;
-    wait_status(&fleet, r#""prefix":"tokens/""#)?;
-    wait_status(&fleet, "--session-reserve has no effect until the upgrade is finished")?;
-    restart(&old, 2, "")?;
-    restart(&new, 2, "")?;
-    wait_status(&fleet, "--session-reserve 0% on n3")?;
-    wait_for("the upgrade", SOON, || fleet.member(0, "finish-upgrade")?.check(0, "is finished"))?;
-    wait_status(&fleet, r#""session keys","reserved_bytes":7340032"#)?;
-
-    store(&mut fleet.client(0)?, "page:", 0..FULL, LEN)?;
-    restart(&new, 2, &options)?;
-    SESSIONS.iter().try_for_each(|prefix| all_found(&mut fleet.client(2)?, prefix, IDS))?;
-    fleet.finish()
 }
 
 fn wait_status(fleet: &Fleet, text: &str) -> Result<()> {
