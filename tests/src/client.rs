@@ -66,7 +66,7 @@ pub enum Protocol {
     Binary,
 }
 
-/// A client of either dialect, with the four commands that session managers use.
+/// A client of either dialect, which can read and write a session.
 #[derive(Debug)]
 pub enum Client {
     /// Classic text.
@@ -84,9 +84,14 @@ impl Client {
     ///
     /// [`ClientError::Connect`].
     pub fn connect(protocol: Protocol, port: u16) -> Result<Self> {
+        Ok(Self::new(protocol, connect(port, PATIENCE)?))
+    }
+
+    /// A client on a connection of [`connect`].
+    pub fn new(protocol: Protocol, stream: TcpStream) -> Self {
         match protocol {
-            Protocol::Text => TextClient::connect(port).map(Self::Text),
-            Protocol::Binary => BinaryClient::connect(port).map(Self::Binary),
+            Protocol::Text => Self::Text(stream.into()),
+            Protocol::Binary => Self::Binary(stream.into()),
         }
     }
 
@@ -113,30 +118,6 @@ impl Client {
             Self::Binary(client) => client.set(key, flags, exptime, value),
         }
     }
-
-    /// `add`.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::get`].
-    pub fn add(&mut self, key: &str, flags: u32, exptime: i32, value: &[u8]) -> Result<Store> {
-        match self {
-            Self::Text(client) => client.add(key, flags, exptime, value),
-            Self::Binary(client) => client.add(key, flags, exptime, value),
-        }
-    }
-
-    /// `delete`; false if there was nothing to delete.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::get`].
-    pub fn delete(&mut self, key: &str) -> Result<bool> {
-        match self {
-            Self::Text(client) => client.delete(key),
-            Self::Binary(client) => client.delete(key),
-        }
-    }
 }
 
 impl From<io::Error> for ClientError {
@@ -149,11 +130,21 @@ impl From<io::Error> for ClientError {
     }
 }
 
-fn connect(port: u16, patience: Duration) -> Result<TcpStream> {
+/// As [`connect_to`], to a port of this machine.
+///
+/// # Errors
+///
+/// [`ClientError::Connect`].
+pub fn connect(port: u16, patience: Duration) -> Result<TcpStream> {
     connect_to((Ipv4Addr::LOCALHOST, port).into(), patience)
 }
 
-pub(crate) fn connect_to(address: SocketAddr, patience: Duration) -> Result<TcpStream> {
+/// Opens the connection of any client, with `patience` as the timeout of each step.
+///
+/// # Errors
+///
+/// [`ClientError::Connect`].
+pub fn connect_to(address: SocketAddr, patience: Duration) -> Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&address, patience).map_err(ClientError::Connect)?;
     let set = stream
         .set_nodelay(true)

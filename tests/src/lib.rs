@@ -33,7 +33,7 @@ pub use certificates::Certificates;
 pub use clicks::while_clicking;
 pub use client::{
     BinaryClient, BinaryReply, Client, ClientError, Item, Protocol, RespClient, RespValue, Store,
-    TextClient,
+    TextClient, connect, connect_to,
 };
 pub use cluster::Cluster;
 pub use cluster_options::{ClusterOptions, Durability};

@@ -2,14 +2,14 @@
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::TcpStream;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::{Undisturbed, Writers, count, pause};
+use crate::{Undisturbed, Writers, connect, count, pause};
 
 /// Sends one request each [`PERIOD`] on one connection, without waiting for replies. Two of three
 /// are sets, half of them to fresh keys, so that no loss can hide under a later write; the others
@@ -159,10 +159,8 @@ impl<'a> Roamer<'a> {
             let node = (self.home + step) % ports.len();
             let epoch = liveness.epoch(node);
             let port = *ports.get(node).context("a port for each endpoint")?;
-            match TcpStream::connect((Ipv4Addr::LOCALHOST, port)) {
+            match connect(port, SILENCE_MAX) {
                 Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    stream.set_write_timeout(Some(SILENCE_MAX))?;
                     let (input, open_at) = (Vec::new(), Instant::now());
                     return Ok(Some(Connection { node, epoch, stream, input, open_at }));
                 }

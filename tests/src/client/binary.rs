@@ -2,9 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
-use super::{ClientError, Item, PATIENCE, Result, Store, connect};
+use super::{ClientError, Item, PATIENCE, Result, connect};
 
 /// A client of the binary protocol.
 #[derive(Debug)]
@@ -27,6 +26,12 @@ pub struct BinaryReply {
     pub value: Vec<u8>,
 }
 
+impl From<TcpStream> for BinaryClient {
+    fn from(stream: TcpStream) -> Self {
+        Self { stream, opaque: 0 }
+    }
+}
+
 impl BinaryClient {
     /// Connects to a port of this machine.
     ///
@@ -34,16 +39,7 @@ impl BinaryClient {
     ///
     /// [`ClientError::Connect`].
     pub fn connect(port: u16) -> Result<Self> {
-        Self::connect_within(port, PATIENCE)
-    }
-
-    /// As [`Self::connect`], with `patience` as the timeout for connecting and for each reply.
-    ///
-    /// # Errors
-    ///
-    /// [`ClientError::Connect`].
-    pub fn connect_within(port: u16, patience: Duration) -> Result<Self> {
-        Ok(Self { stream: connect(port, patience)?, opaque: 0 })
+        connect(port, PATIENCE).map(Self::from)
     }
 
     /// GET (0x00); `None` is a miss.
@@ -74,34 +70,6 @@ impl BinaryClient {
         if reply.status == OK { Ok(()) } else { Err(reply.refused()) }
     }
 
-    /// ADD (0x02).
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::get`].
-    pub fn add(&mut self, key: &str, flags: u32, exptime: i32, value: &[u8]) -> Result<Store> {
-        let reply = self.exchange(0x02, &storage(flags, exptime), key, value)?;
-        match reply.status {
-            OK => Ok(Store::Stored),
-            EXISTS => Ok(Store::NotStored),
-            _ => Err(reply.refused()),
-        }
-    }
-
-    /// DELETE (0x04); false if there was nothing to delete.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::get`].
-    pub fn delete(&mut self, key: &str) -> Result<bool> {
-        let reply = self.exchange(0x04, &[], key, b"")?;
-        match reply.status {
-            OK => Ok(true),
-            NOT_FOUND => Ok(false),
-            _ => Err(reply.refused()),
-        }
-    }
-
     /// INCREMENT (0x05) without an initial value; `None` if the item does not exist.
     ///
     /// # Errors
@@ -116,20 +84,6 @@ impl BinaryClient {
         match (reply.status, value) {
             (OK, Ok(value)) => Ok(Some(value)),
             (NOT_FOUND, _) => Ok(None),
-            _ => Err(reply.refused()),
-        }
-    }
-
-    /// APPEND (0x0e).
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::get`].
-    pub fn append(&mut self, key: &str, value: &[u8]) -> Result<Store> {
-        let reply = self.exchange(0x0e, &[], key, value)?;
-        match reply.status {
-            OK => Ok(Store::Stored),
-            NOT_STORED => Ok(Store::NotStored),
             _ => Err(reply.refused()),
         }
     }
@@ -217,6 +171,4 @@ fn storage(flags: u32, exptime: i32) -> Vec<u8> {
 
 const OK: u16 = 0x00;
 const NOT_FOUND: u16 = 0x01;
-const EXISTS: u16 = 0x02;
-const NOT_STORED: u16 = 0x05;
 const TOO_MANY: &str = "ERROR Too many open connections";

@@ -85,6 +85,28 @@ fn every_history_is_linearizable() -> Result<()> {
     tally.judge(began.elapsed())
 }
 
+/// Method: rounds as above, with only the changes of members. The first of each kills the leader.
+#[test]
+#[ignore = "run by tests/run"]
+fn changes_of_members_survive_kills_and_partitions() -> Result<()> {
+    let _alone = alone();
+    let (judge, endpoints) = (Judge::build()?, Shape::Five.nodes() + AGENTS);
+    let Some(partitions) = Partitions::prepare_if_possible(endpoints) else { return Ok(()) };
+    let (seed, began, mut tally) = (seed(), Instant::now(), Tally::default());
+    let mut rng = Rng::new(seed);
+    for shape in [Shape::Five, Shape::FiveInMemory] {
+        let mut ground = Ground::form(shape, false, false, &partitions)?;
+        let changes = Fault::all_of(&ground).into_iter().filter(|it| it.name.starts_with("member"));
+        for (round, change) in (0..count("ROUNDS", 6, 3)).zip(changes.cycle()) {
+            ground.kills_leader = round < 3;
+            let name = format!("{seed}-{shape:?}-{round}");
+            tally.add(&[change], &play(&name, &ground, &[change], &mut rng, &judge)?);
+        }
+        ground.finish()?;
+    }
+    tally.judge(began.elapsed())
+}
+
 /// Method: the same clients use three independent memcacheds. The checker must find a violation.
 #[test]
 #[ignore = "run by tests/run"]

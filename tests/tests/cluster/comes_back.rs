@@ -1,43 +1,12 @@
 //! A node that restarts with less data than it had is detected, and becomes a new replica. These
-//! tests also cover nodes that stop together or never return.
+//! tests also cover nodes that stop together or never return. `procedures::years` sets disks back.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Fleet, TextClient, alone, data_files, wait_for};
+use cluster_tests::{Fleet, alone, wait_for};
 use nix::sys::signal::Signal;
-
-/// Method: the data directory of a running node is copied, sessions are stored through the node,
-/// and the node is killed and restarted from the copy. This happens to a follower, then to the
-/// leader. All acknowledged writes must survive, and new writes must succeed.
-#[test]
-#[ignore = "run by tests/run"]
-fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
-    let _alone = alone();
-    let fleet = durable()?;
-    for leads in [false, true] {
-        let leader = fleet.leader(0)?;
-        let node = if leads { leader } else { (leader + 1) % 3 };
-        let (dir, image) = (data(&fleet, node), fleet.dir().join("image"));
-        data_files::copy_frozen(fleet.pid(node)?, &dir, &image)?;
-        fleet.signal(node, Signal::SIGCONT)?;
-        store_many(&fleet, node, "before")?;
-        fleet.kill(node)?;
-        std::fs::remove_dir_all(&dir)?;
-        std::fs::rename(&image, &dir)?;
-        start(&fleet, node)?;
-        fleet.wait_members(&[0, 1, 2], SOON)?;
-        ensure!(fleet.log(node).contains("does not fit its cluster any more"), "nobody noticed");
-        store_many(&fleet, node, "after")?;
-        fleet.wait_equal(&[0, 1, 2], SOON)?;
-        for node in 0..3 {
-            expect_many(&fleet, node, "before")?;
-            expect_many(&fleet, node, "after")?;
-        }
-    }
-    fleet.finish()
-}
 
 /// The files of a first attempt would take half of the smallest planned disk.
 ///
@@ -200,18 +169,6 @@ fn health_alone_is_enough_for_a_rolling_restart() -> Result<()> {
     fleet.finish()
 }
 
-/// Three nodes with data directories.
-fn durable() -> Result<Fleet> {
-    let fleet = Fleet::new(3)?;
-    (0..3).try_for_each(|node| start(&fleet, node))?;
-    fleet.wait_members(&[0, 1, 2], SOON)?;
-    Ok(fleet)
-}
-
-fn start(fleet: &Fleet, node: usize) -> Result<()> {
-    fleet.start(node, &format!("{} {}", fleet.join(3), data_dir(fleet, node)))
-}
-
 fn data_dir(fleet: &Fleet, node: usize) -> String {
     format!("--data-dir {}", data(fleet, node).display())
 }
@@ -220,24 +177,4 @@ fn data(fleet: &Fleet, node: usize) -> PathBuf {
     fleet.dir().join(format!("data-{node}"))
 }
 
-fn store_many(fleet: &Fleet, node: usize, value: &str) -> Result<()> {
-    let mut client = TextClient::connect(fleet.client_port(node))?;
-    (0..SESSIONS).try_for_each(|session| {
-        Ok(client.set(&format!("{value}-{session}"), 0, 0, value.as_bytes())?)
-    })
-}
-
-fn expect_many(fleet: &Fleet, node: usize, value: &str) -> Result<()> {
-    let mut client = TextClient::connect(fleet.client_port(node))?;
-    for session in 0..SESSIONS {
-        let item = client.get(&format!("{value}-{session}"))?;
-        ensure!(
-            item.is_some_and(|item| item.value == value.as_bytes()),
-            "{value}-{session} is gone"
-        );
-    }
-    Ok(())
-}
-
-const SESSIONS: usize = 80;
 const SOON: Duration = Duration::from_secs(30);

@@ -8,42 +8,50 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Fleet, Writers, alone, binary, free_port, http, millis, wait_for};
+use cluster_tests::{
+    Cluster, Figures, Fleet, Undisturbed, Writers, alone, binary, count, free_port, http, millis,
+    wait_for,
+};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Method: open-loop writers use the two nodes that stay while the leader is drained by
-/// `raftcached drain`, and in a second cluster a follower by SIGTERM. No request may fail.
+/// Method: open-loop writers use all nodes. In turn, the leader gets SIGTERM, the leader is drained
+/// by `raftcached drain`, and a follower gets SIGTERM. The node must exit with status 0, and is
+/// restarted. A leader must say that it has transferred leadership.
 #[test]
 #[ignore = "run by tests/run"]
 fn clients_of_other_nodes_see_no_error() -> Result<()> {
     let _alone = alone();
-    for follower in [false, true] {
-        let fleet = Fleet::new(3)?;
-        fleet.form(3)?;
-        let leader = fleet.leader(0)?;
-        let leaves = if follower { (leader + 1) % 3 } else { leader };
-        let stay = (0..3).filter(|node| *node != leaves);
-        let writers = Writers::new(stay.map(|node| fleet.client_port(node)).collect());
-        writers.during("w", || {
-            writers.wait_more(50)?;
-            writers.journal.take_longest();
-            if follower {
-                fleet.signal(leaves, Signal::SIGTERM)?;
-            } else {
-                fleet.drain(leaves, "")?.check(0, "stopped")?;
-            }
-            let ended = fleet.wait_exit(leaves, SOON)?;
-            ensure!(ended.code() == Some(0), "{ended}");
-            writers.wait_more(50)
-        })?;
-        writers.verify()?;
-        let longest = writers.journal.take_longest();
-        let who = if follower { "follower" } else { "leader" };
-        println!("longest write of others while a {who} drains: {}", millis(longest));
-        fleet.finish()?;
-    }
-    Ok(())
+    let cluster = Cluster::start(3)?;
+    let (writers, mut pauses) = (Writers::new(cluster.client_ports()), Figures::default());
+    let stop = |round| {
+        let (steady, leader) = (Undisturbed::now(), cluster.leader()?);
+        let node = if round % 3 == 2 { (leader + 1) % 3 } else { leader };
+        writers.wait_more(50)?;
+        writers.journal.take_longest();
+        let logged = cluster.log(node).len();
+        writers.liveness.down(node);
+        match round % 3 {
+            1 => cluster.drain(node, "")?.check(0, "stopped")?,
+            _ => cluster.signal(node, Signal::SIGTERM)?,
+        }
+        let ended = cluster.wait_exit(node, Duration::from_secs(10))?;
+        ensure!(ended.success(), "{} has ended with {ended}", cluster.name(node));
+        let said = cluster.log(node).split_off(logged);
+        if node == leader && !said.contains("this node is not the leader any more") {
+            steady.excuse(&format!("no transfer in {said:?}"))?;
+        }
+        writers.wait_more(50)?;
+        pauses.push(writers.journal.take_longest());
+        cluster.restart(node)?;
+        cluster.wait_ready(node, SOON)?;
+        writers.liveness.up(node);
+        cluster.wait_healthy(SOON).map(drop)
+    };
+    writers.during("w", || (0..count("ROUNDS", 12, 3)).try_for_each(stop))?;
+    println!("longest write around a stop: {pauses}");
+    writers.verify()?;
+    cluster.finish()
 }
 
 /// Method: 300 idle connections and a drain over two seconds. Once the request for it is answered,

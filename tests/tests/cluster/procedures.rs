@@ -29,6 +29,7 @@ mod store;
 mod troubles;
 mod user;
 pub(crate) mod users;
+mod years;
 
 use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use cluster_tests::{Protocol, Rng, Violations, pause, wait_for};
 use oracle::{Input, Operation, Output};
 
-use super::requests::{EVERY_KEY, Requests};
+use super::requests::{EVERY_KEY, Requests, TEXT};
 use super::wire::{Dialect, Fate, Wire};
 
 /// The history of all clients of a round, and the invalid replies that they received.
@@ -36,7 +36,7 @@ pub(crate) fn load(
     thread::scope(|scope| {
         for id in 0..CLIENTS {
             let (dialect, ports) = match id % 3 {
-                0 => (Dialect::Memcached(Protocol::Text), ports),
+                0 => (TEXT, ports),
                 1 => (Dialect::Memcached(Protocol::Binary), ports),
                 _ if redis_ports.is_empty() => continue,
                 _ => (Dialect::Redis, redis_ports),
@@ -53,7 +53,7 @@ pub(crate) fn load(
                     if wire.is_none() {
                         // A new connection may reach another process, whose replies settle nothing.
                         recorder.add(unsettled.drain(..));
-                        wire = dialect.connect(port, patience).ok();
+                        wire = Wire::connect(dialect, port, patience).ok();
                     }
                     let Some(connected) = wire.as_mut() else {
                         pause();
@@ -133,7 +133,7 @@ impl Recorder {
                 wait_for("the last reads", within, || {
                     let mut connected = match wire.take() {
                         Some(connected) => connected,
-                        None => Wire::connect(Protocol::Text, *port, PATIENCE_LAST)?,
+                        None => Wire::connect(TEXT, *port, PATIENCE_LAST)?,
                     };
                     let (call_us, input) = (self.now_us(), Input::Get);
                     let output = connected.ask(key, &input).with_context(|| key.clone())?;

@@ -3,6 +3,7 @@
 mod clients;
 mod clocks;
 mod disks;
+mod members;
 mod network;
 mod processes;
 
@@ -75,12 +76,12 @@ impl Fault {
     pub(crate) fn all_of(ground: &Ground<'_>) -> Vec<Self> {
         let fits = |fault: &&Self| match fault.needs {
             Needs::Nothing => true,
-            Needs::Directories => ground.shape != Shape::Memory,
+            Needs::Directories => ground.shape.has_directories(),
             Needs::Disks => ground.shape == Shape::Disks,
             Needs::SlowSyncs => ground.has_slow_syncs(),
             Needs::Clocks => ground.clocks,
-            Needs::Five => ground.shape == Shape::Five,
-            Needs::Memory => ground.shape == Shape::Memory,
+            Needs::Five => ground.shape.nodes() == 5,
+            Needs::Memory => !ground.shape.has_directories(),
         };
         let told = env::var("FAULT").unwrap_or_default();
         FAULTS.iter().filter(fits).filter(|fault| fault.name.contains(&told)).copied().collect()
@@ -103,6 +104,10 @@ impl Fault {
         let lingers = rng.below(2) == 0;
         let mut site = Site { ground, rng, lasts, fault: self, diary, moving, lingers };
         (self.inflict)(&mut site)
+    }
+
+    const fn alone(self) -> Self {
+        Self { alone: true, ..self }
     }
 
     /// Makes the audit wait for the end of the fault.
@@ -197,11 +202,9 @@ const FAULTS: &[Fault] = &[
     fault("10", "leader deaf", Needs::Nothing, network::deafen_leader),
     fault("11", "bridge", Needs::Nothing, network::bridge),
     fault("11", "bridge of two halves", Needs::Five, network::bridge_of_halves),
-    Fault {
-        alone: true,
-        ..fault("11", "partial links", Needs::Nothing, network::partial_links)
-            .unaudited("it has its own check")
-    },
+    fault("11", "partial links", Needs::Nothing, network::partial_links)
+        .alone()
+        .unaudited("it has its own check"),
     fault("11", "agent misses the leader", Needs::Nothing, network::agent_misses_leader),
     fault("12", "5 % loss", Needs::Nothing, network::some_loss),
     fault("12", "20 % loss", Needs::Nothing, network::much_loss)
@@ -227,6 +230,9 @@ const FAULTS: &[Fault] = &[
     fault("-", "silent connections", Needs::Nothing, clients::silence),
     fault("-", "renamed", Needs::Memory, processes::rename),
     fault("-", "removed", Needs::Memory, processes::remove),
+    fault("-", "member add", Needs::Five, |site| members::change(site, true, false)).alone(),
+    fault("-", "member remove", Needs::Five, |site| members::change(site, false, true)).alone(),
+    fault("-", "member replace", Needs::Five, |site| members::change(site, true, true)).alone(),
 ];
 
 const INVISIBLE: &str = "no endpoint can see what its clients lose";

@@ -42,6 +42,8 @@ pub(crate) struct Ground<'a> {
     pub(crate) redis_ports: Vec<u16>,
     /// Whether clients use only the agents.
     pub(crate) through_agents: bool,
+    /// Whether each change of members meets the death of the leader, instead of a random fault.
+    pub(crate) kills_leader: bool,
     /// This field is dropped last, so that the files outlive the processes and mounts.
     dir: TempDir,
 }
@@ -55,6 +57,8 @@ pub(crate) enum Shape {
     Memory,
     /// Five nodes with data directories and `--durability os`.
     Five,
+    /// Five nodes in memory.
+    FiveInMemory,
 }
 
 /// The role of the node that a fault targets.
@@ -85,7 +89,7 @@ impl<'a> Ground<'a> {
         };
         let disks = match shape {
             Shape::Disks => (0..shape.nodes()).map(disk).collect::<Result<_>>()?,
-            Shape::Memory | Shape::Five => Vec::new(),
+            Shape::Memory | Shape::Five | Shape::FiveInMemory => Vec::new(),
         };
         let mut fleet = Fleet::apart(shape.nodes())?;
         let free = || (0..shape.nodes()).map(|_| Mutex::new(())).collect();
@@ -94,7 +98,7 @@ impl<'a> Ground<'a> {
             // Wrong clocks and slow syncs each set `LD_PRELOAD`, so a node cannot have both.
             if clocks {
                 fleet.wrap(node, &clock(&dir, node).words());
-            } else if shape != Shape::Memory {
+            } else if shape.has_directories() {
                 let slow = SlowSyncs::build(dir.path(), &format!("syncs{node}"))?;
                 fleet.wrap(node, &slow.words());
                 syncs.push(slow);
@@ -117,6 +121,7 @@ impl<'a> Ground<'a> {
             agent_endpoints: Vec::new(),
             redis_ports: (0..shape.nodes() + AGENTS).map(|_| free_port()).collect::<Result<_>>()?,
             through_agents: false,
+            kills_leader: false,
             dir,
         };
         for node in ground.nodes() {
@@ -127,7 +132,7 @@ impl<'a> Ground<'a> {
         }
         ground.wait_whole()?;
         ground.agent_hosts().try_for_each(|host| ground.start_agent(host))?;
-        if shape == Shape::Memory {
+        if !shape.has_directories() {
             // Force a purge of the log, so that a node that restarts empty needs a snapshot.
             ballast::write(ground.fleet.client_port(0), MEMORY_LOG_LEN)?;
         }
@@ -183,6 +188,12 @@ impl<'a> Ground<'a> {
     pub(crate) fn start_as(&self, node: usize, name: &str) -> Result<()> {
         let options = self.options(node);
         self.fleet.start(node, &format!("--bootstrap-expect 0 {options} --name {name}"))
+    }
+
+    /// Starts a node that is down without `--join`, so that it waits for `member add`.
+    pub(crate) fn start_waiting(&self, node: usize) -> Result<()> {
+        let options = self.options(node).replace(&self.fleet.join(self.shape.nodes()), "");
+        self.fleet.start(node, &format!("--bootstrap-expect 0 {options}"))
     }
 
     /// Waits until a node serves clients.
@@ -305,7 +316,7 @@ impl<'a> Ground<'a> {
         let join = format!("{} {}", self.fleet.join(self.shape.nodes()), self.redis(node));
         let dir = self.data_dir(node);
         match self.shape {
-            Shape::Memory => format!("{join} --disable-evictions"),
+            Shape::Memory | Shape::FiveInMemory => format!("{join} --disable-evictions"),
             Shape::Disks => format!("{join} --data-dir {} --durability fsync", dir.display()),
             Shape::Five => format!("{join} --data-dir {} --durability os", dir.display()),
         }
@@ -314,13 +325,17 @@ impl<'a> Ground<'a> {
 
 impl Shape {
     /// All shapes, in the order in which they are tested.
-    pub(crate) const ALL: [Self; 3] = [Self::Disks, Self::Memory, Self::Five];
+    pub(crate) const ALL: [Self; 4] = [Self::Disks, Self::Memory, Self::Five, Self::FiveInMemory];
 
     pub(crate) fn nodes(self) -> usize {
         match self {
             Self::Disks | Self::Memory => 3,
-            Self::Five => 5,
+            Self::Five | Self::FiveInMemory => 5,
         }
+    }
+
+    pub(crate) fn has_directories(self) -> bool {
+        matches!(self, Self::Disks | Self::Five)
     }
 }
 

@@ -118,7 +118,7 @@ fn for_redis(input: Input) -> Input {
     }
 }
 
-const TEXT: Dialect = Dialect::Memcached(Protocol::Text);
+pub(super) const TEXT: Dialect = Dialect::Memcached(Protocol::Text);
 /// The pseudo key that marks a request as `flush_all`.
 pub(crate) const EVERY_KEY: &str = "*";
 /// On average, one in this many requests of a text client is a `flush_all`.

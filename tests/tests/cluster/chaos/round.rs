@@ -13,7 +13,7 @@ use super::ballast::ballast;
 use super::calm::Calm;
 use super::client::{Recorder, load};
 use super::faults::{Diary, Fault, OVER_WITHIN};
-use super::ground::{Ground, Shape};
+use super::ground::Ground;
 use super::judge::{Finding, Judge, keep};
 use super::wait_for_answers;
 
@@ -87,7 +87,7 @@ fn under_load(
     let (mut of_load, mut of_ballast) = (Rng::new(rng.bits()), Rng::new(rng.bits()));
     thread::scope(|scope| {
         let clients = scope.spawn(|| load(asked, redis, &mut of_load, recorder, &stop));
-        if ground.patient || ground.shape == Shape::Memory {
+        if ground.patient || !ground.shape.has_directories() {
             scope.spawn(|| ballast(&ports, &mut of_ballast, &stop));
         }
         let happened: Vec<_> = faults

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use cluster_tests::{
-    BinaryClient, BinaryReply, ClientError, Protocol, RespClient, RespValue, TextClient,
+    BinaryClient, BinaryReply, Client, ClientError, Protocol, RespClient, RespValue, TextClient,
+    connect,
 };
 use oracle::{Input, Output, Ttl};
 
@@ -12,8 +13,7 @@ use super::requests::EVERY_KEY;
 /// A connection with one request in flight at a time.
 #[derive(Debug)]
 pub(crate) enum Wire {
-    Text(TextClient),
-    Binary(BinaryClient),
+    Memcached(Client),
     Redis(RespClient),
 }
 
@@ -41,29 +41,19 @@ type Result<T> = std::result::Result<T, ClientError>;
 
 impl Wire {
     /// Connects to a port of this machine, with `patience` as the timeout for replies.
-    pub(crate) fn connect(protocol: Protocol, port: u16, patience: Duration) -> Result<Self> {
-        match protocol {
-            Protocol::Text => TextClient::connect_within(port, patience).map(Self::Text),
-            Protocol::Binary => BinaryClient::connect_within(port, patience).map(Self::Binary),
-        }
+    pub(crate) fn connect(dialect: Dialect, port: u16, patience: Duration) -> Result<Self> {
+        connect(port, patience).map(|stream| match dialect {
+            Dialect::Memcached(protocol) => Self::Memcached(Client::new(protocol, stream)),
+            Dialect::Redis => Self::Redis(stream.into()),
+        })
     }
 
     /// Sends a request and waits for the reply.
     pub(crate) fn ask(&mut self, key: &str, input: &Input) -> Result<Output> {
         match self {
-            Self::Text(client) => text(client, key, input),
-            Self::Binary(client) => binary(client, key, input),
+            Self::Memcached(Client::Text(client)) => text(client, key, input),
+            Self::Memcached(Client::Binary(client)) => binary(client, key, input),
             Self::Redis(client) => redis(client, key, input),
-        }
-    }
-}
-
-impl Dialect {
-    /// As [`Wire::connect`].
-    pub(crate) fn connect(self, port: u16, patience: Duration) -> Result<Wire> {
-        match self {
-            Self::Memcached(protocol) => Wire::connect(protocol, port, patience),
-            Self::Redis => RespClient::connect_within(port, patience).map(Wire::Redis),
         }
     }
 }

@@ -10,7 +10,7 @@ use cluster_tests::{Protocol, Rng, TextClient, seed};
 use oracle::testing::requests;
 use oracle::{Input, Limits, Operation, Output, Ttl, Verdict};
 
-use crate::chaos::wire::Wire;
+use crate::chaos::wire::{Dialect, Wire};
 
 /// Runs `work` beside 50 clients of the `agents`, and one with a pipeline on each of `pipelined`.
 /// Checks that the history is linearizable, and prints the longest wait.
@@ -44,7 +44,7 @@ pub(super) fn beside_clients(
 
 fn ask(client: u32, port: u16, begun: Instant, stop: &AtomicBool) -> Result<Vec<Operation>> {
     let protocol = if client.is_multiple_of(5) { Protocol::Binary } else { Protocol::Text };
-    let mut wire = Wire::connect(protocol, port, Duration::from_secs(10))?;
+    let mut wire = Wire::connect(Dialect::Memcached(protocol), port, Duration::from_secs(10))?;
     let (mut rng, mut history) = (Rng::new(seed() + u64::from(client)), Vec::new());
     let now_us = || u64::try_from(begun.elapsed().as_micros());
     while !stop.load(Ordering::Relaxed) {

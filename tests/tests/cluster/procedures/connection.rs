@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_tests::{Bed, ClientError, Hosts, Undisturbed, wait_every};
+use cluster_tests::{Bed, ClientError, Hosts, Undisturbed, connect_to, wait_every};
 
 use super::pauses::Pauses;
 use super::users::lock;
@@ -98,10 +98,7 @@ impl<R: From<TcpStream>> Connection<R> {
         if let Some(pipeline) = &*current {
             return Ok(Arc::clone(pipeline));
         }
-        let connect = || TcpStream::connect_timeout(&self.address, TIMEOUT);
-        let stream = self.hosts.at(self.host, || Ok(connect().map_err(ClientError::Connect)?))?;
-        stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
+        let stream = self.hosts.at(self.host, || Ok(connect_to(self.address, TIMEOUT)?))?;
         let (first_turn, next_turn) = channel();
         let _ = first_turn.send(R::from(stream.try_clone()?));
         let pipeline = Arc::new(Pipeline { stream, next_turn: Mutex::new(next_turn) });

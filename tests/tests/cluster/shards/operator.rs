@@ -152,7 +152,15 @@ impl System {
             asked.run(verb, &[party])?.check(0, "done: ")?;
         }
         let (status, peer) = (asked.show("status")?.text, party.fleet.peer(0));
-        if !status.lines().any(|line| line.starts_with("  peers: ") && line.contains(&peer)) {
+        let stays =
+            status.lines().any(|line| line.starts_with("  peers: ") && line.contains(&peer));
+        ensure!(cancels || stays == (verb == "grow"), "{verb} has not ended: {status}");
+        let json = asked.show("status -o json")?.text.replace(' ', "");
+        ensure!(
+            !json.contains("\"share_ppm\":0,"),
+            "a shard has only a sliver of the keys: {status}"
+        );
+        if !stays {
             party.fleet.kill_all()?;
             self.retire_last()?;
         }

@@ -8,7 +8,7 @@ use cluster_tests::{limit_descriptors, open_descriptors};
 use nix::sys::signal::Signal;
 
 use super::Site;
-use crate::chaos::ground::{Shape, Whom};
+use crate::chaos::ground::Whom;
 
 pub(super) fn kill_leader(site: &mut Site<'_>) -> Result<()> {
     kill(site, Whom::Leader)
@@ -20,7 +20,7 @@ pub(super) fn kill_follower(site: &mut Site<'_>) -> Result<()> {
 
 /// A node in memory loses its data, and must catch up before another node may lose its own.
 fn kill(site: &mut Site<'_>, whom: Whom) -> Result<()> {
-    let in_memory = site.ground.shape == Shape::Memory;
+    let in_memory = !site.ground.shape.has_directories();
     let losing = in_memory.then(|| site.ground.may_lose());
     let Some(claim) = site.ground.claim(whom, &mut site.rng) else { return site.nobody() };
     site.ground.fleet.kill(claim.node)?;
@@ -47,7 +47,7 @@ pub(super) fn kill_all(site: &mut Site<'_>) -> Result<()> {
 }
 
 pub(super) fn rolling_restart(site: &mut Site<'_>) -> Result<()> {
-    let in_memory = site.ground.shape == Shape::Memory;
+    let in_memory = !site.ground.shape.has_directories();
     let _losing = in_memory.then(|| site.ground.may_lose());
     for node in site.ground.nodes() {
         let _claim = site.ground.claim_one(node)?;
