@@ -233,19 +233,41 @@ mod tests {
         }
     }
 
-    /// Method: three moves leave the first cluster with a range of one hash at its end.
+    #[test]
+    fn rounding_leaves_no_sliver() {
+        let check = |map: &KeyMap| {
+            let spans = map.holders.iter().flat_map(|holder| map.spans_of(holder.id));
+            let mut spans = spans.chain(map.transfers.iter().map(|it| (it.first, it.last)));
+            assert!(spans.all(|(first, last)| WIDTH_MIN < width(first, last)), "{map:?}");
+        };
+        let mut map = KeyMap::new(9, vec![holder(0)]);
+        for new in 1..12 {
+            map.holders.push(holder(new));
+            map.plan_shares(|_| 1);
+            check(&map);
+            map = map.after_move();
+            for gone in 0..=new {
+                let (mut shrunk, mut written_off) = (map.clone(), map.clone());
+                shrunk.plan_shares(|id| u64::from(id != gone));
+                written_off.write_off(&[gone], |_| 1);
+                for map in [shrunk.after_move(), shrunk, written_off] {
+                    check(&map);
+                    assert_eq!(map.after_move().width_of(gone), 0);
+                }
+            }
+        }
+    }
+
+    /// Method: the first cluster has a range of one hash at its end, as in maps that 0.5 has planned.
     #[test]
     fn a_cancelled_grow_does_not_keep_only_a_rounding_error() {
-        let mut map = KeyMap::new(9, vec![holder(0)]);
-        map.holders.extend((1..4).map(holder));
-        for weights in [[1, 1, 0, 0], [3, 1, 0, 0], [3, 2, 1, 0], [3, 2, 1, 1]] {
-            map = map.after_move();
-            map.plan_shares(|id| weights[usize::try_from(id).unwrap()]);
-        }
-        assert!(map.transfers.iter().any(|it| it.first == it.last), "{map:?}");
+        let mut map = KeyMap::new(9, (0..2).map(holder).collect());
+        map.ranges.insert(u64::MAX, 0);
+        map.holders.push(holder(2));
+        map.plan_shares(|_| 1);
         map.give(LANES);
         map.cancel();
-        assert_eq!(map.share_ppm(3), ALL_PPM.div_ceil(14));
+        assert_eq!(map.share_ppm(2), ALL_PPM.div_ceil(6));
     }
 
     /// A map of four clusters somewhere in a move, which may have been cancelled.
