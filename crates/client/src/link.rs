@@ -160,15 +160,12 @@ impl Link {
         let view = self.heard.borrow().clone();
         let mut members = view.peers();
         members.sort_by_key(|peer| peer.id != view.leader);
-        let mut why = NoStatus::Silent;
         for Peer { member, .. } in &members {
-            match self.channels.cluster_status(member, wants_agents).await {
-                Ok(reply) if reply.cluster.is_empty() => why = NoStatus::Old,
-                Ok(reply) => return Ok(reply),
-                Err(_) => {}
+            if let Ok(reply) = self.channels.cluster_status(member, wants_agents).await {
+                return Ok(reply);
             }
         }
-        Err(why)
+        Err(NoStatus::Silent)
     }
 
     /// The status from a given node that has no cluster yet, which says what the node waits for.
@@ -187,9 +184,6 @@ pub enum NoStatus {
     /// No node replies.
     #[error("no node of the cluster responds; the log of this agent has the cause")]
     Silent,
-    /// The nodes that respond are too old to report the status of the cluster.
-    #[error("the nodes run an older version: ask one of them with --cluster HOST:PORT")]
-    Old,
     /// The agent has several clusters, which have not stored a map yet.
     #[error(
         "the clusters of this agent have no map yet: ask a node of each with --cluster HOST:PORT"

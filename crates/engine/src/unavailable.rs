@@ -19,8 +19,6 @@ pub enum Unavailable {
     Unreachable,
     /// This endpoint reaches only followers; nothing was done.
     LeaderUnreachable,
-    /// The nodes run a release that cannot list items for another endpoint.
-    NoListing,
     /// The disks of too many nodes are full; nothing was done.
     NoSpace,
     /// Several clusters share the keys, and another one holds this key; nothing was done.
@@ -51,7 +49,6 @@ impl Unavailable {
             Self::NoQuorum => "no quorum",
             Self::Unreachable => "no node of the cluster is reachable",
             Self::LeaderUnreachable => "the leader is not reachable",
-            Self::NoListing => "the nodes are too old to list items here: upgrade them",
             Self::NoSpace => "no space on the disks of a majority",
             Self::Elsewhere => "another cluster holds this key",
             Self::OldServer => "the old server does not reply (--move-from)",

@@ -53,7 +53,7 @@ pub(crate) fn encode<B: Backend>(
             backend.cluster_stats(&mut |name, value| stats.put(name, value));
             let figures = shared.figures();
             stats.put("outage", backend.outage().map_or("none", Unavailable::text));
-            // Earlier releases list the keys of their own cluster alone.
+            // Without this line, `backup` and `delete` of 0.5.0 refuse a shard.
             stats.put("lists_all_clusters", 1);
             stats.put("unavailable", figures.totals.unavailable);
             stats.put("unaccepted_connections", figures.admissions.unaccepted);

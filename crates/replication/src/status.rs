@@ -58,7 +58,7 @@ pub struct ClusterStatus {
     /// The shares of `--reserve` in this cluster, ordered by prefix, then the session reserve.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reserves: Vec<ReserveStatus>,
-    /// The sessions in this cluster; `None` if the node is joining, or older than 0.5.
+    /// The sessions in this cluster; `None` if the node is joining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions: Option<SessionStatus>,
     /// The agents that have called the cluster lately, ordered by name.
@@ -84,7 +84,7 @@ pub struct NodeStatus {
     /// Whether the node votes; a learner does not.
     #[serde(default)]
     pub voter: bool,
-    /// The node's `--leader-priority`; `None` if the node is down or older than 0.4.
+    /// The node's `--leader-priority`; `None` if the node is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_priority: Option<u32>,
     /// The version of the program; empty when the node is down.

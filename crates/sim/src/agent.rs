@@ -111,7 +111,8 @@ impl AgentHost {
 /// Reports every second, as the real program does.
 pub(crate) async fn keep_reporting(agent: Agent, name: String) {
     loop {
-        agent.report(AgentStatus { name: name.clone(), ..AgentStatus::default() });
+        let instance = name.bytes().fold(0, |all: u64, byte| all.rotate_left(8) ^ u64::from(byte));
+        agent.report(AgentStatus { name: name.clone(), instance, ..AgentStatus::default() });
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -479,7 +479,7 @@ pub struct HelloReply {
     /// image, or damaged.
     #[prost(bool, tag = "11")]
     pub had_more: bool,
-    /// Whether the replica has a data directory; false also from versions without this field.
+    /// Whether the replica has a data directory.
     #[prost(bool, tag = "12")]
     pub on_disk: bool,
     /// Whether the node is shutting down: it takes no leadership any more.
@@ -910,8 +910,7 @@ pub struct StatusReply {
     /// The options with which this node was started; absent: not reported.
     #[prost(message, optional, tag = "20")]
     pub started_with: ::core::option::Option<Limits>,
-    /// The newest state version that this program reads, see crate `engine`, module `version`; 0: not
-    /// reported, which means version 3.
+    /// The newest state version that this program reads, see crate `engine`, module `version`.
     #[prost(uint32, tag = "21")]
     pub state_version: u32,
     /// Members without a data directory that were stopped and are expected back. Only a leader knows
@@ -929,15 +928,12 @@ pub struct StatusReply {
     /// none.
     #[prost(bytes = "bytes", tag = "25")]
     pub share: ::prost::bytes::Bytes,
-    /// The state version that the cluster may write; 0: the node does not say.
+    /// The state version that the cluster may write.
     #[prost(uint32, tag = "26")]
     pub state_in_use: u32,
     /// Whether the node has a data directory.
     #[prost(bool, tag = "27")]
     pub on_disk: bool,
-    /// IP addresses of agents that have called lately and cannot follow a map of the keys.
-    #[prost(string, repeated, tag = "28")]
-    pub old_agents: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The reason why this leader cannot give the next slice of keys away; else empty.
     #[prost(string, tag = "29")]
     pub move_obstacle: ::prost::alloc::string::String,
@@ -948,7 +944,6 @@ pub struct StatusReply {
     /// The node's `--reserve`, see crate `engine`, module `reserves`; empty: not reported.
     #[prost(bytes = "bytes", tag = "31")]
     pub reserves: ::prost::bytes::Bytes,
-    /// Absent if the node is too old, in which case it lacks the call List too.
     #[prost(message, optional, tag = "32")]
     pub counters: ::core::option::Option<Counters>,
     /// The node is sure that it has lost its quorum.
@@ -1001,7 +996,7 @@ pub struct StatusReply {
     /// The newest version of the peer protocol that the node speaks; 0: one before 5.
     #[prost(uint32, tag = "50")]
     pub protocol: u32,
-    /// Absent without TLS, or if the node is too old to report it.
+    /// Absent without TLS.
     #[prost(message, optional, tag = "60")]
     pub trust: ::core::option::Option<Trust>,
     /// JSON: the counts of the Redis commands that this node has refused most often, by name.
@@ -1010,7 +1005,7 @@ pub struct StatusReply {
     /// For members: agents that have just called this node, and miss other members.
     #[prost(message, repeated, tag = "62")]
     pub exposed_agents: ::prost::alloc::vec::Vec<ExposedAgent>,
-    /// Absent if the node is older than 0.4.
+    /// For members.
     #[prost(message, optional, tag = "63")]
     pub stops: ::core::option::Option<Stops>,
     /// Whether an entry of the node's --join stands for this node alone; absent: unknown.
@@ -1037,11 +1032,10 @@ pub struct StatusReply {
     /// JSON: the agents of `agents` and those that have stopped calling, with their recent traffic.
     #[prost(string, tag = "80")]
     pub agent_records: ::prost::alloc::string::String,
-    /// The node's `--session-reserve`, apart from `reserves` so that older nodes can read those;
-    /// absent: not reported.
+    /// The node's `--session-reserve`, which `reserves` leaves out.
     #[prost(uint32, optional, tag = "90")]
     pub session_percent: ::core::option::Option<u32>,
-    /// For members; absent if the node is older than 0.4.
+    /// For members.
     #[prost(message, optional, tag = "91")]
     pub priority: ::core::option::Option<Priority>,
     /// From a leader, for members: the JSON of `sessions` in GET /v1/status; empty: not reported.
@@ -1368,8 +1362,7 @@ pub const STATUS: Call<StatusRequest, StatusReply> = Call::new(
 pub const MOVE_LEADER: Call<MoveLeaderRequest, MoveLeaderReply> = Call::new(
     "/raftcached.peer.v1.Cluster/MoveLeader",
 );
-/// Asks one replica what has happened to a key. A node older than 0.4 refuses members with the code
-/// UNIMPLEMENTED, and agents with PERMISSION_DENIED.
+/// Asks one replica what has happened to a key.
 pub const EXPLAIN: Call<ExplainRequest, ExplainReply> = Call::new(
     "/raftcached.peer.v1.Cluster/Explain",
 );

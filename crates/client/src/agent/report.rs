@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use transport::pb;
 
-/// One agent. Agents of earlier releases have only an address, which is also their name.
+/// One agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AgentStatus {
@@ -39,7 +39,7 @@ pub struct AgentStatus {
     /// The peer addresses of the nodes that answer it only on connections that are already open.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub blocked: Vec<String>,
-    /// The agent's secrets or CAs; `None` without TLS, or if it is too old to report them.
+    /// The agent's secrets or CAs; `None` without TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
     /// The options that change what its clients may do, each as `-X` or `no -X`; empty: unknown.
@@ -58,7 +58,7 @@ pub struct AgentStatus {
     /// The last successful `backup --dir` through the agent, in seconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<u64>,
-    /// A random number that changes with each start; 0 if the agent is too old to say goodbye.
+    /// A random number that changes with each start.
     pub instance: u64,
     /// Set in the agent's goodbye, after which it is no longer listed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

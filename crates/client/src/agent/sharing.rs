@@ -248,8 +248,7 @@ fn whole_of(views: &[ClusterView], known: Option<u64>) -> Result<Option<u64>, St
 fn first_map(views: &[ClusterView], whole: u64) -> Option<KeyMap> {
     let holder = |(number, view): (u16, &ClusterView)| {
         let is_ready = view.part == Some(part_of(views, whole, number))
-            && STATE_VERSION_OF_RESERVES <= view.state_version
-            && !view.has_old_agents;
+            && STATE_VERSION_OF_RESERVES <= view.state_version;
         let peers = peers_of(view.members.values());
         is_ready.then_some(Holder { id: view.cluster, peers, leaves: false })
     };

@@ -340,14 +340,12 @@ impl Lookout {
             counted_at: if leads { Some(asked_at) } else { known.counted_at },
             memory_limit_max: if leads { limits.memory_limit } else { known.memory_limit_max },
             evicts: limits.evict,
-            lists: reply.counters.is_some() || known.lists && !leads,
             // A lagging node may not know the part yet.
             part: part.or(known.part.filter(|_| !is_other)),
             share,
             share_at,
             // A node that is catching up reports a lower one.
             state_version: if is_other { in_use } else { in_use.max(known.state_version) },
-            has_old_agents: !reply.old_agents.is_empty(),
             has_moving_agent: reply.has_moving_agent,
             heard_at: Some(self.heard_at),
         });

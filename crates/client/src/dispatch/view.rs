@@ -29,8 +29,6 @@ pub(crate) struct ClusterView {
     pub(crate) memory_limit_max: u64,
     /// Whether the leader evicts items when the memory is full.
     pub(crate) evicts: bool,
-    /// Whether the nodes know the call `List`.
-    pub(crate) lists: bool,
     /// The part of the keys that the cluster holds, if other clusters hold the rest.
     pub(crate) part: Option<Part>,
     /// The cluster's copy of the map of the keys, if any, as of the log index `share_at`.
@@ -38,8 +36,6 @@ pub(crate) struct ClusterView {
     pub(crate) share_at: u64,
     /// The state version that the cluster may write, or a lower one.
     pub(crate) state_version: u8,
-    /// Whether agents call that cannot follow a map of the keys.
-    pub(crate) has_old_agents: bool,
     /// Whether an agent with `--move-from` calls.
     pub(crate) has_moving_agent: bool,
     /// When a node reported this view; `None`: no node has answered yet.

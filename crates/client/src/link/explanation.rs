@@ -3,7 +3,6 @@
 use engine::{Item, UnixMillis};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tonic::Code;
 use transport::peer::channels::Channels;
 use transport::peer::member::Peer;
 use transport::peer::trouble::why;
@@ -101,9 +100,6 @@ pub async fn ask_about(key: &[u8], channels: &Channels, node: Peer) -> NodeAnswe
     let answer = match channels.explain(&node, key).await {
         Ok(reply) => serde_json::from_str(&reply.explanation)
             .map_err(|_| "its answer is of a newer version".to_owned()),
-        Err(status) if status.code() == Code::Unimplemented || status.message() == OLD_REFUSAL => {
-            Err("it runs a version before 0.4, which keeps no history".to_owned())
-        }
         Err(status) => Err(why(&status)),
     };
     (node.member.name, answer)
@@ -115,6 +111,3 @@ impl Link {
         join_all(members.map(|peer| ask_about(key, &self.channels, peer))).await
     }
 }
-
-/// The reply of a released node to an agent's call that it does not know.
-const OLD_REFUSAL: &str = "the call is not for agents";

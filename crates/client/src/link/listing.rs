@@ -16,7 +16,6 @@ use super::Link;
 /// A listing of one replica. No other replica can continue it, because each has its own order.
 struct ListStream {
     request: pb::ListRequest,
-    lanes: Lanes,
     exchange: Exchange<pb::ListRequest, pb::ListReply>,
 }
 
@@ -25,7 +24,7 @@ impl Link {
     pub(crate) fn listing(self: Arc<Self>, scope: Scope) -> Listing {
         let opened = async move {
             let opening = timeout(self.channels.timing.budget, self.open_any(scope));
-            let (first, rest) = opening.await.map_err(|_| Unavailable::Timeout)??;
+            let (first, rest) = opening.await.map_err(|_| Unavailable::Timeout)?;
             let rest = stream::try_unfold(rest, async |mut rest| {
                 Ok(rest.next().await?.map(|page| (page, rest)))
             });
@@ -35,17 +34,14 @@ impl Link {
     }
 
     /// Asks the replicas in turn, until one has proven that it is up to date.
-    async fn open_any(&self, scope: Scope) -> Result<(Page, ListStream), Unavailable> {
+    async fn open_any(&self, scope: Scope) -> (Page, ListStream) {
         let timing = self.channels.timing;
         loop {
             for replica in self.replicas() {
-                if !self.heard.borrow().lists {
-                    return Err(Unavailable::NoListing);
-                }
                 if let Ok(Some(opened)) =
                     timeout(timing.budget / 4, self.open_at(replica, scope)).await
                 {
-                    return Ok(opened);
+                    return opened;
                 }
             }
             self.doubt();
@@ -73,7 +69,7 @@ impl Link {
             skips_last: LANES.saturating_sub(lanes.end),
         };
         let exchange = self.channels.list(&replica).await.ok()?;
-        let mut stream = ListStream { request, lanes, exchange };
+        let mut stream = ListStream { request, exchange };
         Some((stream.next().await.ok()??, stream))
     }
 }
@@ -86,9 +82,6 @@ impl ListStream {
         if reply.page.is_empty() {
             return Ok(None);
         }
-        let page = Page::decode(&reply.page).ok_or(Unavailable::Timeout)?;
-        // A node of version 0.2 lists all lanes.
-        let is_as_asked = page.items.iter().all(|item| self.lanes.has(&item.key));
-        is_as_asked.then_some(Some(page)).ok_or(Unavailable::NoListing)
+        Page::decode(&reply.page).map(Some).ok_or(Unavailable::Timeout)
     }
 }

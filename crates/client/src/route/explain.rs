@@ -14,7 +14,7 @@ impl Router {
     ///
     /// The error that a client would get for a read of the key.
     pub async fn explain(&self, key: &[u8]) -> Result<Explanation, Unavailable> {
-        // The read finds the key's cluster, and is all that older nodes can answer.
+        // The read finds the key's cluster, and is the answer if no node gives its history.
         let fetched = self.fetch(vec![Wanted::item(key, false)]).await?;
         let item = match fetched.known.front().map(|(_, lookup)| lookup) {
             Some(Lookup::Hit(item, _)) => Some(item),

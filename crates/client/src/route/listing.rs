@@ -131,7 +131,7 @@ impl Walk {
 fn evictions(target: Arc<dyn Target>) -> Listing {
     let attempts = stream::repeat_with(move || Arc::clone(&target).list(Scope::Evictions));
     let is_shown = async |page: Result<Page, Unavailable>| {
-        if page.as_ref().is_err_and(|error| *error != Unavailable::NoListing) {
+        if page.is_err() {
             sleep(RETRY_AFTER).await;
             return None;
         }

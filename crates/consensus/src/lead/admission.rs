@@ -121,7 +121,7 @@ fn may_use_reserve(body: &[u8], state: &Reader) -> bool {
 /// Whether `command` makes keys readable again, or the next snapshot smaller. A repetition of such
 /// a command is not essential, so that retries cannot use up the reserve.
 #[expect(clippy::wildcard_enum_match_arm, reason = "a new command is refused like any write")]
-pub fn is_essential(command: &Command<'_>, state: &Reader) -> bool {
+fn is_essential(command: &Command<'_>, state: &Reader) -> bool {
     match *command {
         Command::LimitMemory { memory_limit } => {
             state.settings().evict && memory_limit < state.stats().bytes

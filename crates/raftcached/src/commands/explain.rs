@@ -65,7 +65,6 @@ async fn ask(options: &ExplainOptions) -> Result<Explanation, (Exit, String)> {
     let why = reply.error().unwrap_or_else(|| format!("HTTP status {}", reply.status));
     match reply.status {
         200 => serde_json::from_slice(&reply.body).map_err(|_| failed("the reply is unreadable")),
-        404 => Err(failed("unknown, because this process runs a version before 0.4: upgrade it")),
         503 => Err((Exit::NoQuorum, format!("{admin}: {why}: see raftcached status"))),
         _ => Err(failed(&why)),
     }

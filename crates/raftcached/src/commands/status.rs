@@ -145,7 +145,7 @@ mod tests {
         };
         ClusterStatus {
             keys: None,
-            severity: None,
+            severity: Some(Severity::Ok),
             agents: Vec::new(),
             silent_agents: Vec::new(),
             agent_trouble: None,

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::commands::layout::{Page, Screen, bytes, duration};
 use crate::commands::output::Output;
 use crate::commands::status;
-use crate::commands::status::text::{Shard, headlines, shards, short_name};
+use crate::commands::status::text::{Shard, headlines, shards};
 use crate::config::values::HostPort;
 use crate::streams::print_line;
 
@@ -329,7 +329,7 @@ impl Row {
         Self {
             name: node.name.clone(),
             cluster: shard.holder.filter(|it| !it.is_own).map(|it| it.peers.join(",")),
-            shard: shard.holder.map(|it| short_name(it).to_owned()),
+            shard: shard.holder.map(|it| it.name.clone()),
             state: node.state.clone(),
             gets_per_s: gets / took.as_secs_f64(),
             hits_percent: (0.0 < gets).then(|| 100.0 * hits / gets),

@@ -5,7 +5,6 @@ use std::time::Duration;
 use client::write::writer::Writer;
 use engine::{Command, STATE_VERSION_OF_SESSIONS};
 use parking_lot::Mutex;
-use tokio::time::sleep;
 
 use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
@@ -56,9 +55,6 @@ impl SettingsKeeper {
                 if evict { "" } else { ", -M" }
             );
             writer.settle(&Command::Configure(settings)).await;
-            // Without a pause, this node and a leader of an earlier version, which goes by its own
-            // options, could overrule each other in a loop.
-            sleep(OVERRULE_PAUSE).await;
         }
         let notes = reporter.readiness.is_serving().then(|| reporter.reserve_notes(members));
         let differ = [differences(reader.settings(), members), notes.unwrap_or_default()].concat();
@@ -69,5 +65,4 @@ impl SettingsKeeper {
     }
 }
 
-const OVERRULE_PAUSE: Duration = Duration::from_millis(5);
 const STARTING_PAUSE: Duration = Duration::from_millis(20);

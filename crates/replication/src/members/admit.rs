@@ -40,8 +40,6 @@ impl Members {
             // heard from the leader may be the voter that the quorum lacks.
             return Ok(cluster);
         }
-        // The read lease cannot decide this, because followers of an earlier version grant no
-        // lease.
         if self.replica.timing.lease <= self.replica.contact.without_quorum() {
             // Without a quorum, the change could never be committed.
             return Err(NotAdmitted::Later);

@@ -1,7 +1,6 @@
 //! Whether a cluster comes back with all items after all of its nodes have stopped.
 
 use consensus::raft::quorum::majority;
-use transport::pb;
 
 use crate::members::Members;
 
@@ -20,10 +19,4 @@ impl Members {
         }
         quorum <= responding.filter(|record| record.on_disk == Some(true)).count()
     }
-}
-
-/// Whether the peer knows the fields of its reply about disks and removals. Before version 3 of the
-/// protocol, `false` in them means "unknown".
-pub(super) fn is_complete(reply: &pb::HelloReply) -> bool {
-    3 <= reply.version_max
 }

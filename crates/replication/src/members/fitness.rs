@@ -114,7 +114,6 @@ impl Fitness {
         for (voter, said) in voters() {
             fitness.answering.insert(voter.id);
             fitness.impaired.extend(Impairment::of(said).map(|it| (voter.id, it)));
-            fitness.stopping.extend(said.leaves.then_some(voter.id));
             fitness.stopping.extend(said.stops.iter().flat_map(|stops| &stops.decided));
             let others = voters().filter(|(other, _)| other.id != voter.id);
             fitness

@@ -116,12 +116,6 @@ impl MemberStatus {
     }
 }
 
-/// Whether the member has a data directory. The first release, which reports no state version in
-/// use, does not say.
-pub(crate) fn on_disk(said: &pb::StatusReply) -> Option<bool> {
-    (said.state_in_use != 0).then_some(said.on_disk)
-}
-
 pub(crate) fn sort_by_name(members: &mut [MemberStatus]) {
     members.sort_by(|a, b| (&a.member.name, a.id).cmp(&(&b.member.name, b.id)));
 }

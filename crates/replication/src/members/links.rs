@@ -11,7 +11,7 @@ use transport::peer::trouble::why;
 
 use crate::members::Members;
 use crate::members::fitness::Fitness;
-use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
+use crate::members::heard::{Heard, MemberStatus, sort_by_name};
 
 impl Members {
     /// Whether the replica `id`, which need not be a member, answers at the address of `member`.
@@ -39,7 +39,7 @@ impl Members {
     pub(crate) fn note_answer(&self, id: ReplicaId, begun: Instant, is_plain: bool, said: &Heard) {
         self.replica.peers.edit(id, |record| {
             let result = said.result().map(|said| {
-                (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
+                (record.on_disk, record.said) = (Some(said.on_disk), Some(Arc::clone(said)));
             });
             let answer = match (result, said) {
                 (Ok(()), _) if is_plain => Answer::Prompt,

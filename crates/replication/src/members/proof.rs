@@ -119,7 +119,6 @@ impl Members {
             }
             let request = pb::StatusRequest { relay_to: voter.id, ..request.clone() };
             let reply = self.replica.channels.status_with(at, request).await.ok()?;
-            // An older node replies for itself.
             (reply.id == voter.id).then(|| Heard::Status(Arc::new(reply)))
         };
         let relays = others.iter().filter(|other| is_cut(voter) && !is_cut(other));

@@ -19,7 +19,6 @@ use transport::env::fatal::Fatal;
 use transport::pb;
 
 use crate::members::Members;
-use crate::members::disks::is_complete;
 
 impl Members {
     /// Asks whether this replica was removed, and ends it if so. `join` are addresses at which there
@@ -58,7 +57,7 @@ impl Members {
         let proofs = replies.into_iter().flatten();
         let proofs = proofs.filter(|reply| says_removed(reply, cluster, known));
         // An earlier leader may have tried to remove the replica and failed.
-        proofs.max_by_key(|reply| (reply.removed_you, reply.gave_you_up, !is_complete(reply)))
+        proofs.max_by_key(|reply| (reply.removed_you, reply.gave_you_up))
     }
 }
 
@@ -72,8 +71,6 @@ fn consequence(proof: &pb::HelloReply, keeps_vote: bool, waited: Duration) -> Op
         (false, false) if keeps_vote => Some(Fatal::Removed),
         // The node that has made the change knows the reason, and may be out of reach.
         (false, false) if waited < EXPLAINED_WITHIN => None,
-        // A leader of that version gives no reason, and removes no node by itself.
-        (false, false) if !is_complete(proof) => Some(Fatal::Removed),
         (false, true) if keeps_vote => Some(Fatal::Strayed(why.to_owned())),
         (false, _) => Some(Fatal::GivenUp(why.to_owned())),
     }
@@ -97,19 +94,17 @@ mod tests {
 
     #[test]
     fn only_a_replica_that_no_operator_has_removed_starts_again() {
-        // The reason, the peer's protocol, a disk, the seconds waited; and whether it starts again.
+        // The reason, a disk, the seconds waited; and whether it starts again.
         let cases = [
-            ("wanted", 3, false, 0, Some(false)),
-            ("silent", 3, true, 0, Some(true)),
-            ("", 3, true, 0, Some(false)),
-            ("", 3, false, 9, None),
-            ("", 3, false, 10, Some(true)),
-            ("", 2, false, 10, Some(false)),
+            ("wanted", false, 0, Some(false)),
+            ("silent", true, 0, Some(true)),
+            ("", true, 0, Some(false)),
+            ("", false, 9, None),
+            ("", false, 10, Some(true)),
         ];
-        for case @ (reason, version_max, on_disk, seconds, want) in cases {
+        for case @ (reason, on_disk, seconds, want) in cases {
             let (removed_you, gave_you_up) = (reason == "wanted", reason == "silent");
-            let proof =
-                pb::HelloReply { removed_you, gave_you_up, version_max, ..Default::default() };
+            let proof = pb::HelloReply { removed_you, gave_you_up, ..Default::default() };
             let end = consequence(&proof, on_disk, Duration::from_secs(seconds));
             assert_eq!(end.map(|end| end != Fatal::Removed), want, "{case:?}");
         }

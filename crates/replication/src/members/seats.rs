@@ -9,7 +9,6 @@
 //! A silent learner holds no place after 2 s. It is removed then, or after a minute if it has a
 //! disk. A copy that advances is a sign of life, and may stall for 6 s.
 //!
-//! A node of the first release keeps its vote, because it does not report whether it has a disk.
 //! The leader calls up only as many standbys as votes are free, so that none copies in vain.
 
 use std::collections::BTreeSet;
@@ -35,7 +34,7 @@ pub(crate) struct Seat {
 /// How firmly a member holds its vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Claim {
-    /// Its `--join` names it, or it has a disk, or it does not say.
+    /// Its `--join` names it, or it has a disk, or it has not answered yet.
     Firm,
     /// Its vote keeps no named node from getting one.
     Weak,

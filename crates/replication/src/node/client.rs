@@ -18,7 +18,6 @@ use client::write::proposal::Proposal;
 use client::write::queue::Source;
 use client::write::writer::Writer;
 use consensus::lead::Lead;
-use consensus::lead::admission::is_essential;
 use consensus::read::evictions::Evictions;
 use engine::{
     Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Share, Unavailable,
@@ -112,12 +111,7 @@ impl Parts {
 
 impl Target for Parts {
     fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
-        let replica = &self.lead.replica;
-        replica.leading.quiet.end();
-        // The leader decides, but one of version 0.1 relies on its followers to refuse.
-        if replica.disk_space.is_closed() && !is_essential(command, &self.writer.reader) {
-            return Ok(Proposal::refused(Unavailable::NoSpace));
-        }
+        self.lead.replica.leading.quiet.end();
         if let Err(refusal) = self.takes(command) {
             return Ok(Proposal::refused(refusal));
         }

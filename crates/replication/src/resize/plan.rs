@@ -2,7 +2,7 @@
 
 use engine::{ALL_PPM, HolderId, KeyMap, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES};
 
-use super::preconditions::{check_agents, check_newcomer, holder};
+use super::preconditions::{check_newcomer, holder};
 use super::request::{Resize, ResizeAction, ResizePlan};
 use super::situation::Situation;
 use crate::status::keys::{mebibytes, part_of, percent};
@@ -43,11 +43,8 @@ impl Situation {
             return Ok(map);
         }
         self.check_version(STATE_VERSION_OF_MAPS, "move keys")?;
-        for cluster in self.clusters.values() {
-            check_agents(cluster)?;
-            if self.needs_all_nodes(request) {
-                cluster.check_whole().map_err(|why| format!("all nodes must be up, but {why}"))?;
-            }
+        for cluster in self.clusters.values().filter(|_| self.needs_all_nodes(request)) {
+            cluster.check_whole().map_err(|why| format!("all nodes must be up, but {why}"))?;
         }
         let grows = request.action == ResizeAction::Grow;
         if let Some(new) = party.filter(|_| grows).and_then(|id| self.clusters.get(&id)) {

@@ -16,21 +16,6 @@ pub(super) fn check_one_cluster(named: &Survey) -> Result<(), String> {
     Err(format!("{} and {} are in different clusters: name the nodes of one", one.peer, other.peer))
 }
 
-/// Checks that all agents of a cluster can follow a map.
-pub(super) fn check_agents(cluster: &Survey) -> Result<(), String> {
-    let mut old: Vec<_> = cluster.nodes().flat_map(|node| node.old_agents.clone()).collect();
-    old.sort_unstable();
-    old.dedup();
-    if old.is_empty() {
-        return Ok(());
-    }
-    Err(format!(
-        "agents of an earlier version cannot follow keys that move: upgrade the agents at {}, and \
-         try again 15 s later",
-        old.join(", ")
-    ))
-}
-
 /// Checks that `new` can take keys from the clusters of `map`, of which `own` is one.
 pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result<(), String> {
     let whole = new.share.as_ref().map(|it| it.map.whole).or(new.leader.part.map(|it| it.whole));

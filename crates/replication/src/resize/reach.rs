@@ -11,7 +11,6 @@ use super::begin::interrupted;
 use super::keeper::MapKeeper;
 use crate::members::error::MemberError;
 use crate::status::AgentStatus;
-use crate::status::agents::agents_in;
 use crate::status::overall::some_of;
 
 impl MapKeeper {
@@ -69,8 +68,7 @@ impl MapKeeper {
             let others = map.holders.iter().filter(|it| (it.id == new.id) != (holder.id == new.id));
             let wanted: Vec<_> = others.map(|other| other.peers.join(",")).collect();
             let found = Survey::of(self.reporter.outside(), &holder.peers).await;
-            // Nodes without counters are too old to say which clusters they reach.
-            let nodes = found.iter().flat_map(Survey::nodes).filter(|it| it.counters.is_some());
+            let nodes = found.iter().flat_map(Survey::nodes);
             let nodes = nodes.filter(|node| wanted.iter().any(|it| !node.reached.contains(it)));
             names.extend(nodes.filter_map(|it| Some(format!("node {}", it.member.as_ref()?.peer))));
         }
@@ -80,28 +78,21 @@ impl MapKeeper {
     async fn agents_cut_off(&self, map: &KeyMap, new: &Holder) -> Vec<String> {
         let old = map.holders.iter().find(|holder| holder.id != new.id);
         let Some(old) = old else { return Vec::new() };
-        let Some(known) = self.ask_leader(old).await else {
+        let Some(agents) = self.agents_of(old).await else {
             return vec![format!("perhaps the agents of {}", old.peers.join(","))];
         };
-        let callers = self.ask_leader(new).await.as_ref().and_then(agents_in);
         let peers = new.peers.join(",");
-        let reaches = |agent: &AgentStatus| match &callers {
-            // An agent of an earlier release reports nothing, but its calls show.
-            Some(callers) if agent.version.is_empty() => {
-                callers.iter().any(|it| it.address == agent.address)
-            }
-            _ => agent.version.is_empty() || agent.reached.contains(&peers),
-        };
-        let agents = agents_in(&known).into_iter().flatten().filter(|it| !reaches(it));
+        let agents = agents.iter().filter(|agent| !agent.reached.contains(&peers));
         agents.map(|agent| format!("agent {} ({})", agent.name, agent.address)).collect()
     }
 
-    /// The status of a cluster's leader, with its agents.
-    async fn ask_leader(&self, holder: &Holder) -> Option<pb::StatusReply> {
+    /// The agents that call a cluster's leader.
+    async fn agents_of(&self, holder: &Holder) -> Option<Vec<AgentStatus>> {
         let channels = self.reporter.outside();
         let leader = Survey::of(channels, &holder.peers).await.ok()?.leader.member?.peer;
         let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
-        first_reply(channels, &[leader], request, channels.timing.call()).await
+        let reply = first_reply(channels, &[leader], request, channels.timing.call()).await?;
+        serde_json::from_str(&reply.agents).ok()
     }
 }
 

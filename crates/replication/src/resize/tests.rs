@@ -94,7 +94,6 @@ fn a_new_shard_is_empty_whole_and_current() {
         (|it| it[0].members.truncate(2), "tolerates no failure"),
         (|it| it[2].serving = false, "s2-2:21211 does not serve clients yet"),
         (|it| it[0].state_in_use = u32::from(STATE_VERSION_OF_MAPS) - 1, "cannot move keys yet"),
-        (|it| it[1].old_agents = vec!["shop".into()], "upgrade the agents at shop"),
         (|it| it[0].part.get_or_insert_default().whole = 9, "shares the keys with other shards"),
     ];
     for (change, want) in cases {

@@ -50,31 +50,27 @@ struct Report {
 }
 
 impl Agents {
-    /// Notes a call with `report` as in [`pb::StatusRequest::agent`].
+    /// Notes a call with `report` as in [`pb::StatusRequest::agent`]. A caller without a report is
+    /// a node of another cluster.
     pub(crate) fn note(&self, address: IpAddr, report: &str) {
-        let address = address.to_canonical().to_string();
-        let status = match serde_json::from_str::<AgentStatus>(report) {
-            Ok(said) => AgentStatus {
-                name: printable(&said.name),
-                client: printable(&said.client),
-                version: printable(&said.version),
-                reached: printable_all(&said.reached),
-                unreached: printable_all(&said.unreached),
-                misses: printable_all(&said.misses),
-                blocked: printable_all(&said.blocked),
-                tls: said.tls.as_ref().map(|tls| TlsStatus {
-                    uses: printable(&tls.uses),
-                    trusts: printable_words(&tls.trusts),
-                    expires: tls.expires,
-                }),
-                options: printable_words(&said.options),
-                address,
-                ..said
-            },
-            // A caller without a report is a node of another cluster.
-            Err(_) => return,
-        };
-        self.0.lock().note(status);
+        let Ok(said) = serde_json::from_str::<AgentStatus>(report) else { return };
+        self.0.lock().note(AgentStatus {
+            name: printable(&said.name),
+            client: printable(&said.client),
+            version: printable(&said.version),
+            reached: printable_all(&said.reached),
+            unreached: printable_all(&said.unreached),
+            misses: printable_all(&said.misses),
+            blocked: printable_all(&said.blocked),
+            tls: said.tls.as_ref().map(|tls| TlsStatus {
+                uses: printable(&tls.uses),
+                trusts: printable_words(&tls.trusts),
+                expires: tls.expires,
+            }),
+            options: printable_words(&said.options),
+            address: address.to_canonical().to_string(),
+            ..said
+        });
     }
 
     /// Takes the requests that each member has served itself so far.
@@ -196,9 +192,7 @@ impl Table {
 
     /// Makes room for a new agent, and ends the records of those that it may replace. One of them
     /// that still runs corrects this with its next call.
-    fn admit(&mut self, AgentStatus { name, address, client, .. }: &AgentStatus) {
-        // An agent before 0.2 is named by its address.
-        self.reports.remove(&[address.clone(), address.clone(), String::new()]);
+    fn admit(&mut self, AgentStatus { name, client, .. }: &AgentStatus) {
         // An agent that is restarted in a container has another address.
         let later = self.reports.range_mut([name.clone(), String::new(), String::new()]..);
         for (_, report) in later.take_while(|([other, ..], _)| other == name) {
@@ -246,11 +240,6 @@ impl Report {
 
 fn key_of(agent: &AgentStatus) -> [String; 3] {
     [&agent.name, &agent.address, &agent.client].map(String::clone)
-}
-
-/// The agents that `reply` lists; `None` if its node is too old to list them.
-pub(crate) fn agents_in(reply: &pb::StatusReply) -> Option<Vec<AgentStatus>> {
-    serde_json::from_str(&reply.agents).ok()
 }
 
 /// As [`printable`], for the addresses of clusters.

@@ -8,7 +8,7 @@ use transport::peer::member::{Member, ReplicaId};
 
 use crate::members::Members;
 use crate::members::fitness::Fitness;
-use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
+use crate::members::heard::{Heard, MemberStatus, sort_by_name};
 use crate::status::options::differences;
 use crate::status::overall::some_of;
 use crate::status::reserves::{eviction_advice, eviction_note};
@@ -222,7 +222,7 @@ fn node_status(
         // Without a quorum the node answers with errors.
         serving: said.serving && quorum,
         disk_full: said.short_of_space || said.snapshot_blocked,
-        storage: match answer.reply().and_then(on_disk) {
+        storage: match answer.reply().map(|said| said.on_disk) {
             Some(true) => "disk".to_owned(),
             Some(false) => "memory".to_owned(),
             None => String::new(),
@@ -244,7 +244,7 @@ fn node_status(
 
 /// For the operator: the nodes without a data directory, if others have one.
 fn storage_note(answers: &[MemberStatus]) -> Option<String> {
-    let with = |wanted| names(answers, |it| it.reply().and_then(on_disk) == Some(wanted));
+    let with = |wanted| names(answers, |it| it.reply().is_some_and(|said| said.on_disk == wanted));
     let (disk, memory) = (with(true), with(false));
     (!disk.is_empty() && !memory.is_empty()).then(|| {
         format!("The items are on disk on {disk}, but only in memory on {memory}: see --data-dir.")

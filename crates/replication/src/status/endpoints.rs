@@ -86,8 +86,8 @@ fn rotation(all: &[Endpoint<'_>]) -> Vec<String> {
         let users = users.unwrap_or_else(|| "none".to_owned());
         format!("Rotation: {secret} is trusted by {lacking}, and used by {users}.")
     };
-    let unknown = names(all, |it| it.tls.is_none())
-        .map(|names| format!("Rotation: no report from {names} (down, or before 0.3)."));
+    let unknown =
+        names(all, |it| it.tls.is_none()).map(|names| format!("Rotation: no report from {names}."));
     secrets.into_iter().take(SECRETS_MAX).map(note).chain(unknown).collect()
 }
 
@@ -136,6 +136,7 @@ mod tests {
         let agent = |file| AgentStatus { name: "a".into(), tls: tls(file), ..Default::default() };
         let mut status = ClusterStatus {
             verdict: "OK".to_owned(),
+            severity: Some(Severity::Ok),
             nodes: nodes.split_whitespace().zip(1..).map(node).collect(),
             agents: agents.split_whitespace().map(agent).collect(),
             ..ClusterStatus::default()

@@ -67,13 +67,9 @@ pub struct HolderStatus {
 }
 
 impl HolderStatus {
-    /// The shard as messages call it. Up to version 0.2, nodes send no name.
+    /// The shard as messages call it.
     pub fn label(&self) -> String {
-        if self.name.is_empty() {
-            format!("the shard at {}", self.peers.join(","))
-        } else {
-            format!("shard {}", self.name)
-        }
+        format!("shard {}", self.name)
     }
 }
 

@@ -32,9 +32,7 @@ impl ClusterStatus {
         }
         if let Some(moving) = &keys.moving {
             self.notes.push(moving.to_string());
-            // Up to version 0.2, leaders call the shard a cluster.
-            let obstacle = moving.obstacle.as_ref().map(|it| it.replace("cluster", "shard"));
-            if obstacle.as_deref() == Some(RECEIVER_IS_FULL) {
+            if moving.obstacle.as_deref() == Some(RECEIVER_IS_FULL) {
                 self.worsen(
                     Severity::Degraded,
                     "DEGRADED: the move of keys waits for room".to_owned(),
@@ -152,7 +150,15 @@ mod tests {
 
     fn cluster(verdict: &str) -> ClusterStatus {
         let can_lose = usize::from(verdict.ends_with("1 failure"));
-        ClusterStatus { verdict: verdict.to_owned(), can_lose, ..ClusterStatus::default() }
+        let kinds =
+            [("OK", Severity::Ok), ("READ", Severity::ReadOnly), ("NO", Severity::NoQuorum)];
+        let severity = kinds.iter().find(|kind| verdict.starts_with(kind.0)).map(|kind| kind.1);
+        ClusterStatus {
+            verdict: verdict.to_owned(),
+            severity,
+            can_lose,
+            ..ClusterStatus::default()
+        }
     }
 
     fn overall(mut own: ClusterStatus, other: &str) -> ClusterStatus {

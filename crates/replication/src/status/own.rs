@@ -168,7 +168,6 @@ impl Reporter {
             state_in_use: reader.state_version().into(),
             on_disk: identity.on_disk,
             awaits_map: self.readiness.awaits_map(),
-            old_agents: Vec::new(),
             has_moving_agent: self.agents.has_moving(),
             counters: Some(counters(&stats)),
             lacks_quorum: contact.lacks_quorum(timing),

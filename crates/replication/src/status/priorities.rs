@@ -24,22 +24,18 @@ pub(super) fn note(members: &[MemberStatus]) -> Option<String> {
 /// Why a member with a higher priority than `leader` does not lead.
 pub(super) fn delay(leader: &MemberStatus, members: &[MemberStatus]) -> Option<String> {
     let name = &leader.member.name;
-    match &leader.reply()?.priority {
-        None => note(members).map(|_| format!("{name} ignores leader priorities: upgrade it.")),
-        Some(said) if said.is_suspended => {
-            // Without a name, a repeated command would move leadership away again.
-            let preferred = members.iter().max_by_key(|it| priority(it).map(|said| said.value))?;
-            let preferred = Some(&preferred.member.name).filter(|it| *it != name);
-            Some(format!(
-                "Leader priorities are suspended until the next election or transfer, because an \
-                 operator has chosen {name}. To end this: raftcached member move-leader {}",
-                preferred.map_or("NAME", String::as_str)
-            ))
-        }
-        Some(said) => {
-            (!said.delay.is_empty()).then(|| format!("The preferred node {}.", said.delay))
-        }
+    let said = priority(leader)?;
+    if !said.is_suspended {
+        return (!said.delay.is_empty()).then(|| format!("The preferred node {}.", said.delay));
     }
+    // Without a name, a repeated command would move leadership away again.
+    let preferred = members.iter().max_by_key(|it| priority(it).map(|said| said.value))?;
+    let preferred = Some(&preferred.member.name).filter(|it| *it != name);
+    Some(format!(
+        "Leader priorities are suspended until the next election or transfer, because an operator \
+         has chosen {name}. To end this: raftcached member move-leader {}",
+        preferred.map_or("NAME", String::as_str)
+    ))
 }
 
 #[cfg(test)]
@@ -48,7 +44,7 @@ mod tests {
     use crate::members::fitness::tests::{Change, answers, priority};
 
     #[test]
-    fn priorities_are_shown_only_if_set_and_an_old_leader_is_named() {
+    fn priorities_are_shown_only_if_set() {
         let cases: &[(Change, &str)] = &[
             (|it| it[1].priority = priority(0), ""),
             (
@@ -62,10 +58,6 @@ mod tests {
                  raftcached member move-leader n2",
             ),
             (|it| it[0].priority = priority(2), "Leader priorities: n1 has 2."),
-            (
-                |it| it[1].priority = priority(2),
-                "Leader priorities: n2 has 2. n1 ignores leader priorities: upgrade it.",
-            ),
         ];
         for (change, want) in cases {
             let all = answers(3, *change);

@@ -127,7 +127,7 @@ pub(super) fn eviction_advice(has_reserve: bool, has_evicted_sessions: bool) -> 
     }
 }
 
-/// `None` if the member is down, or its version does not know the option.
+/// `None` if the member is down.
 fn reserves_of(member: &MemberStatus) -> Option<Reserves> {
     Reserves::decode(&member.reply()?.reserves)
 }

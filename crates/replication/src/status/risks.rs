@@ -34,7 +34,7 @@ fn names<'a>(nodes: impl Iterator<Item = &'a pb::StatusReply>) -> Option<String>
 mod tests {
     use super::*;
 
-    /// A letter for each node: it has a disk, waits for the map, forgets it, or is too old to say.
+    /// A letter for each node: it has a disk, waits for the map, or forgets it.
     fn nodes(letters: &str) -> Vec<pb::StatusReply> {
         let node = |(letter, number)| pb::StatusReply {
             member: Some(pb::Member { name: format!("n{number}"), ..Default::default() }),
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn one_disk_keeps_the_map_but_one_waiting_node_does_not() {
-        let cases = [("fff", "n1, n2, n3"), ("wwf", "n3"), ("www", ""), ("dff", ""), ("ooo", "")];
+        let cases = [("fff", "n1, n2, n3"), ("wwf", "n3"), ("www", ""), ("dff", "")];
         for (letters, want) in cases {
             let warning = of_forgetting(nodes(letters).iter());
             let named = warning.as_deref().and_then(|it| it.split_once("give ")).map(|it| it.1);

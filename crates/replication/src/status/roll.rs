@@ -79,8 +79,6 @@ impl Reporter {
         let view = self.members.replica.view();
         let leader = members.iter().find(|member| Some(member.id) == view.leader());
         if let Some(said) = leader.filter(|leader| leader.id != view.id()).and_then(|it| it.reply())
-            // A leader that reports no state version does not report absent members either.
-            && said.state_version != 0
         {
             let absent = said.absent.iter().cloned().map(|member| member_from(Some(member)));
             self.members.absent.follow(absent.filter_map(Result::ok));

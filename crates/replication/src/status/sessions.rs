@@ -14,7 +14,7 @@ pub struct SessionStatus {
     pub cluster: String,
     /// The ID of the cluster whose items `member recover` has given to this one.
     pub recovered_from: Option<String>,
-    /// The node that has counted: the leader, unless that is unreachable or older than 0.5.
+    /// The node that has counted: the leader, unless that is unreachable.
     pub node: String,
     /// The items that look like sessions, without locks and companions.
     pub count: u64,

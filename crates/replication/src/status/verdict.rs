@@ -29,16 +29,9 @@ pub enum Severity {
 }
 
 impl ClusterStatus {
-    /// The kind of the verdict. Up to version 0.2, nodes send only its text.
+    /// The kind of the verdict. A status that no node has given counts as degraded.
     pub fn severity(&self) -> Severity {
-        let starts = [
-            ("OK", Severity::Ok),
-            ("DEGRADED: requests for", Severity::Failing),
-            ("READ ONLY", Severity::ReadOnly),
-            ("NO QUORUM", Severity::NoQuorum),
-        ];
-        let of_text = || starts.iter().find(|it| self.verdict.starts_with(it.0)).map(|it| it.1);
-        self.severity.or_else(of_text).unwrap_or(Severity::Degraded)
+        self.severity.unwrap_or(Severity::Degraded)
     }
 }
 
@@ -241,7 +234,8 @@ mod tests {
             let quorum = has_quorum.then(|| (&fitness, fitness.can_lose(&[[1, 2, 3].into()])));
             let (severity, verdict) = verdict(&answers, &here, quorum);
             assert!(verdict.starts_with(want), "{verdict}");
-            assert_eq!(ClusterStatus { verdict, ..ClusterStatus::default() }.severity(), severity);
+            let word = want.split(':').next().unwrap().replace(' ', "");
+            assert_eq!(format!("{severity:?}").to_uppercase(), word);
         }
     }
 }

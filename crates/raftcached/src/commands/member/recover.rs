@@ -59,8 +59,6 @@ async fn ask<'a>(
 ) -> (Option<&'a HostPort>, Exit, Value) {
     let request = match discard {
         None => json!({ "from": from }),
-        // Older nodes refuse the field `discard`, so an empty list is left out.
-        Some([]) => json!({ "from": from, "lose_writes": true }),
         Some(names) => json!({ "from": from, "lose_writes": true, "discard": names }),
     };
     let request = request.to_string();

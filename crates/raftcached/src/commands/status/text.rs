@@ -155,17 +155,12 @@ fn session_table(page: &mut Page, it: &SessionStatus) {
 fn share_row(shard: &HolderStatus) -> [String; 5] {
     let figure = |text: String| if shard.memory_limit == 0 { "-".to_owned() } else { text };
     [
-        short_name(shard).to_owned(),
+        shard.name.clone(),
         percent(shard.share_ppm),
         figure(shard.items.to_string()),
         figure(bytes(shard.bytes)),
         figure(bytes(shard.memory_limit)),
     ]
-}
-
-/// The shard's name, or its first address if the node that was asked is too old to send one.
-pub(crate) fn short_name(shard: &HolderStatus) -> &str {
-    shard.peers.first().filter(|_| shard.name.is_empty()).unwrap_or(&shard.name)
 }
 
 fn node_row(node: &NodeStatus) -> [String; 8] {
@@ -195,15 +190,13 @@ fn address(node: &NodeStatus) -> &str {
 }
 
 fn agent_row(agent: &AgentStatus) -> [String; 6] {
-    let is_known = !agent.version.is_empty();
-    let figure = |text: String| if is_known { text } else { "-".to_owned() };
     [
         agent.name.clone(),
         agent.address.clone(),
-        if is_known { agent.version.clone() } else { "before 0.2".to_owned() },
-        figure(agent.connections.to_string()),
-        figure(agent.total.errors.to_string()),
-        figure(agent.client.clone()),
+        agent.version.clone(),
+        agent.connections.to_string(),
+        agent.total.errors.to_string(),
+        agent.client.clone(),
     ]
 }
 

@@ -93,7 +93,6 @@ pub(crate) fn run(options: &DeleteOptions) -> anyhow::Result<u8> {
 }
 
 fn list(server: &mut Server, options: &DeleteOptions) -> anyhow::Result<(Spool, Gaps)> {
-    server.check_lists_all()?;
     let file = GuardedFile::temporary(options.spool_dir.as_deref(), &server.local_admins())?;
     let mut keys = Spool::new(file, server.stats()?.item_count);
     let mut unused: Vec<_> = options.except.iter().collect();

@@ -43,9 +43,7 @@ impl Reader {
         let source = if link.connection.redis_databases().is_some() {
             Kind::Redis(Redis::new(link)?)
         } else {
-            let mut server = Server::new(link, access)?;
-            server.check_lists_all()?;
-            Kind::Memcached(server)
+            Kind::Memcached(Server::new(link, access)?)
         };
         Ok(Self {
             source,

@@ -141,7 +141,7 @@ impl Role for Agent {
     async fn status(&self) -> Result<String, (StatusCode, String)> {
         self.status(true).await.map_err(|why| match why {
             NoStatus::Several => (StatusCode::NOT_FOUND, why.to_string()),
-            NoStatus::Old | NoStatus::Silent => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+            NoStatus::Silent => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
         })
     }
 

@@ -17,8 +17,9 @@ pub(super) fn encode(cluster: &ClusterStatus, families: &mut Families<'_>) -> fm
     }
     let ids: Vec<_> = cluster.agents.iter().map(id).collect();
     let pairs = cluster.agents.iter().zip(&ids);
-    let agents: Vec<_> =
-        pairs.map(|(agent, id)| ([("agent", name(agent)), ("id", id.as_str())], agent)).collect();
+    let agents: Vec<_> = pairs
+        .map(|(agent, id)| ([("agent", agent.name.as_str()), ("id", id.as_str())], agent))
+        .collect();
     traffic(&agents, families)?;
     refusals(&agents, families)?;
     dates(&agents, families)?;
@@ -27,13 +28,12 @@ pub(super) fn encode(cluster: &ClusterStatus, families: &mut Families<'_>) -> fm
 
 fn traffic(agents: &[Labelled<'_>], families: &mut Families<'_>) -> fmt::Result {
     let labelled = || agents.iter().copied();
-    let reporting = || labelled().filter(|(_, agent)| !agent.version.is_empty());
     let each = |figure: fn(&AgentStatus) -> u64| {
-        reporting().map(move |(labels, agent)| (labels, figure(agent)))
+        labelled().map(move |(labels, agent)| (labels, figure(agent)))
     };
     families.gauges(
         "raftcached_agent_info",
-        "Always 1; the version is empty for agents before 0.2.",
+        "Always 1.",
         labelled().map(|([name, id], agent)| ([name, id, ("version", agent.version.as_str())], 1)),
     )?;
     families.gauges(
@@ -64,7 +64,7 @@ fn traffic(agents: &[Labelled<'_>], families: &mut Families<'_>) -> fmt::Result 
     families.seconds(
         "raftcached_agent_latency_seconds",
         "Latency of the agent's clients during the last ten seconds.",
-        reporting().flat_map(|([name, id], agent)| {
+        labelled().flat_map(|([name, id], agent)| {
             let quantiles = [("0.5", agent.latency_us_p50), ("0.99", agent.latency_us_p99)];
             quantiles.map(|(quantile, us)| ([name, id, ("quantile", quantile)], us))
         }),
@@ -72,16 +72,15 @@ fn traffic(agents: &[Labelled<'_>], families: &mut Families<'_>) -> fmt::Result 
 }
 
 fn refusals(agents: &[Labelled<'_>], families: &mut Families<'_>) -> fmt::Result {
-    let counting = || agents.iter().filter(|(_, agent)| agent.instance != 0);
     families.counters(
         "raftcached_agent_refused_logins",
-        "As raftcached_refused_logins_total; absent for agents before 0.4.",
-        counting().map(|(labels, agent)| (*labels, agent.refused_logins)),
+        "As raftcached_refused_logins_total.",
+        agents.iter().map(|(labels, agent)| (*labels, agent.refused_logins)),
     )?;
     families.counters(
         "raftcached_agent_redis_refused_requests",
-        "As raftcached_redis_refused_requests_total; absent for agents before 0.4.",
-        counting().map(|(labels, agent)| (*labels, agent.refused_requests)),
+        "As raftcached_redis_refused_requests_total.",
+        agents.iter().map(|(labels, agent)| (*labels, agent.refused_requests)),
     )?;
     families.counters(
         "raftcached_agent_redis_refused_commands",
@@ -132,9 +131,4 @@ fn silence(cluster: &ClusterStatus, families: &mut Families<'_>) -> fmt::Result 
 /// Tells agents of one name apart. Metrics need no password, and therefore show no addresses.
 fn id(agent: &AgentStatus) -> String {
     format!("{:016x}", xxh3_64(format!("{} {}", agent.address, agent.client).as_bytes()))
-}
-
-/// Agents of earlier releases are named by their address.
-fn name(agent: &AgentStatus) -> &str {
-    if agent.version.is_empty() { "" } else { &agent.name }
 }

@@ -39,14 +39,13 @@ impl Reliance {
     /// Empty if the agent is cut off already.
     fn of(agent: &pb::ExposedAgent, members: &[MemberStatus], leader: ReplicaId) -> Vec<Self> {
         let connects = |id| agent.reaches.contains(id) && !agent.blocked.contains(id);
-        let (ways, missed): (Vec<_>, Vec<_>) = members.iter().partition(|it| connects(&it.id));
-        let mut blocked = missed;
+        let (ways, mut blocked): (Vec<_>, Vec<_>) = members.iter().partition(|it| connects(&it.id));
         blocked.retain(|it| agent.blocked.contains(&it.id) && it.reply().is_some());
         let name = &agent.name;
-        let why = if !blocked.is_empty() {
-            format!("{name} cannot open a new connection to {}", names(&blocked))
-        } else {
+        let why = if blocked.is_empty() {
             format!("{name} reaches only {}", names(&ways))
+        } else {
+            format!("{name} cannot open a new connection to {}", names(&blocked))
         };
         if !blocked.is_empty() && ways.iter().all(|it| it.reply().is_none()) {
             // The agent lives on its open stream to the leader, which a follower may pass on.

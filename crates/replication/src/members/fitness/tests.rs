@@ -121,7 +121,6 @@ fn a_stop_is_refused_if_it_makes_things_worse() {
         ("one of four down", 4, |it| down(&mut it[3..]), ["4", "1234", "1234"]),
         ("one of five down", 5, |it| down(&mut it[4..]), ["12345"; 3]),
         ("one stops", 3, |it| it[1].stops = stops(2), ["2"; 3]),
-        ("an older one stops", 3, |it| it[1].leaves = true, ["2"; 3]),
         ("a cut", 3, |it| it[1].links = vec![cut(3)], ["23"; 3]),
         ("blocked", 3, |it| it[0].links = vec![blocked(2), blocked(3)], ["1"; 3]),
         ("all full", 3, |it| it.iter_mut().for_each(|it| it.short_of_space = true), ["23", "", ""]),

@@ -9,7 +9,7 @@
 //! | an agent, or a node of another cluster | all but a relay and probes |
 //! | the same with an agent's certificate | a report, a wait for a leader, and the expected shard |
 //!
-//! A purpose that the caller may not ask for is ignored, as an older node would ignore it.
+//! A purpose that the caller may not ask for is ignored.
 
 use transport::pb;
 use transport::peer::stream::Caller;
@@ -30,7 +30,7 @@ pub(super) enum StatusCall {
 pub(super) struct Purposes {
     /// The `origin.node` of the caller's batches; 0: not reported.
     pub(super) origin: u64,
-    /// The report of a polling agent on itself; empty for other callers, and for the first agents.
+    /// The report of a polling agent on itself; empty for other callers.
     pub(super) agent: String,
     /// Whether the caller is a standby, which calls as an agent but is not listed as one.
     pub(super) is_standby: bool,
@@ -67,7 +67,7 @@ pub(super) enum Report {
     OwnShard,
     AllShards,
     AllShardsWithAgents,
-    /// The live agents, for nodes before 0.4.
+    /// The live agents, for `grow`.
     Agents,
     AgentRecords,
 }

@@ -31,9 +31,7 @@ impl ClusterService {
                     .then_some(referral)
                     .ok_or_else(refusal);
             }
-            if let Some(address) = *address
-                && !purposes.is_standby
-            {
+            if let Some(address) = address.filter(|_| !purposes.is_standby) {
                 self.reporter.agents.note(address, &purposes.agent);
             }
         }

@@ -48,7 +48,7 @@ pub struct SilentAgent {
     pub version: String,
     /// Seconds since its last call.
     pub seconds: u64,
-    /// Whether it is a warning: for 15 minutes, unless it is too old to say goodbye.
+    /// Whether it is a warning: for 15 minutes.
     #[serde(default)]
     pub is_warning: bool,
 }
@@ -73,7 +73,7 @@ impl AgentRecord {
     }
 
     fn is_warning(&self) -> bool {
-        self.status.instance != 0 && self.age < WARNING_FOR
+        self.age < WARNING_FOR
     }
 }
 
@@ -83,7 +83,7 @@ pub(super) fn merge(mut records: Vec<AgentRecord>) -> Vec<AgentRecord> {
     // call from several addresses.
     records.sort_by_key(|it| (!it.status.has_stopped, it.age));
     let mut seen = BTreeSet::new();
-    records.retain(|it| it.status.instance == 0 || seen.insert(it.status.instance));
+    records.retain(|it| seen.insert(it.status.instance));
     records.sort_by_key(|it| std::cmp::Reverse(it.age));
     let newest = records.into_iter().map(|it| (key_of(&it.status), it));
     newest.collect::<BTreeMap<_, _>>().into_values().collect()

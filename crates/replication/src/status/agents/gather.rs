@@ -1,14 +1,11 @@
 //! Collects the records of agents from all members.
 
-use std::time::Duration;
-
 use client::link::survey::first_reply;
 use futures_util::future::join_all;
 use transport::pb;
 use transport::peer::member::{Member, Peer, ReplicaId};
 
 use super::fleet::{AgentRecord, merge};
-use super::{CURRENT_FOR, agents_in};
 use crate::status::Reporter;
 
 impl Reporter {
@@ -54,11 +51,6 @@ fn request() -> pb::StatusRequest {
     pb::StatusRequest { wants_agents: true, reads_agent_records: true, ..Default::default() }
 }
 
-/// A node before 0.4 lists only live agents, of which a leader has the newest reports.
 fn records_in(reply: &pb::StatusReply) -> Option<Vec<AgentRecord>> {
-    let age = if reply.id == reply.leader { Duration::ZERO } else { 2 * CURRENT_FOR };
-    // Their traffic is unknown, which must not count as none.
-    let record = |status| AgentRecord { status, age, requests: f64::MAX, ..Default::default() };
-    let of_old_node = || Some(agents_in(reply)?.into_iter().map(record).collect());
-    serde_json::from_str(&reply.agent_records).ok().or_else(of_old_node)
+    serde_json::from_str(&reply.agent_records).ok()
 }

@@ -57,7 +57,7 @@ fn judged(nodes: &[&Agents]) -> String {
 #[tokio::test(start_paused = true)]
 async fn silence_is_judged_by_the_traffic_that_has_gone() {
     let (a, b) = (|rate| agent("a", 1, 1, rate), |rate| agent("b", 2, 2, rate));
-    let (old, twin) = (agent("a", 1, 0, 9), agent("a", 3, 3, 9));
+    let twin = agent("a", 3, 3, 9);
     let cases = [
         ("the only agent", 0, vec![a(9)], vec![], "ALARM 1", "ALARM 1"),
         ("an idle agent", 0, vec![a(0)], vec![], "WARNING 1", "quiet 1"),
@@ -71,8 +71,6 @@ async fn silence_is_judged_by_the_traffic_that_has_gone() {
         ("a restart", 0, vec![a(9)], vec![agent("a", 1, 7, 0)], "quiet 0", "quiet 0"),
         ("a new address", 0, vec![a(9)], vec![twin.clone()], "quiet 0", "quiet 0"),
         ("a namesake", 0, vec![a(1), twin.clone()], vec![twin], "WARNING 1", "quiet 1"),
-        ("an old agent", 0, vec![old.clone(), b(20)], vec![b(20)], "quiet 1", "quiet 1"),
-        ("the only, old agent", 0, vec![old], vec![], "ALARM 1", "ALARM 1"),
     ];
     for (case, direct, before, after, soon, later) in cases {
         let node = Agents::default();

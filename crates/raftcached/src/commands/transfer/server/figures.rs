@@ -41,19 +41,6 @@ impl Server {
         own.into_iter().chain(other).collect()
     }
 
-    /// Fails if the server's listing lacks the keys of other clusters, as in release 0.1.
-    pub(crate) fn check_lists_all(&mut self) -> anyhow::Result<()> {
-        let (cluster, _) = self.figures("stats cluster")?;
-        match (cluster.number("key_share_ppm"), cluster.text("lists_all_clusters")) {
-            (Some(share @ ..engine::ALL_PPM), None) => bail!(
-                "{} lists only the {} of the keys that its own cluster holds: upgrade the nodes",
-                self.link.address,
-                replication::status::percent(share)
-            ),
-            _ => Ok(()),
-        }
-    }
-
     pub(in crate::commands::transfer) fn stats(&mut self) -> anyhow::Result<Stats> {
         let (general, (cluster, _)) = (self.general()?, self.figures("stats cluster")?);
         let figure = |name: &str| general.number(name).unwrap_or(0);
