@@ -109,8 +109,12 @@ impl Standby {
                         "a node that --join names has a vote again: serving as a standby"
                     );
                     self.act_as_agent(process)?;
-                    stop_replica(&node).await;
-                    None
+                    // The vote may have to be held for minutes. The caller's stop repeats the steps.
+                    tokio::select! {
+                        biased;
+                        ending = process.next_ending(Role::Voter(&node)) => return ending.map(Ok),
+                        () = stop_replica(&node) => None,
+                    }
                 }
             };
             node = process.replace(node, fatal).await?;

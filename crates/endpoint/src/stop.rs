@@ -16,6 +16,7 @@
 use std::time::Duration;
 
 use canary::Canary;
+use engine::{Backend as _, Unavailable};
 use replication::{MemberError, Node};
 use tokio::time::timeout;
 
@@ -66,7 +67,7 @@ async fn move_leader_away(node: &Node, limit: Duration) {
         Ok(Err(MemberError::Refused(why))) => {
             tracing::info!(target: "details", "leadership not transferred: {why}");
         }
-        Ok(Err(_)) if !node.status().await.quorum => {
+        Ok(Err(_)) if node.client().outage() == Some(Unavailable::NoQuorum) => {
             tracing::info!("leadership not transferred: no majority is left");
         }
         Ok(Err(error)) => tracing::warn!(%error, "cannot transfer leadership"),
