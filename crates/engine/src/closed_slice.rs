@@ -3,23 +3,18 @@
 use std::sync::atomic::Ordering;
 
 use crate::accounting::MemoryRules;
-use crate::eviction::Segment;
 use crate::item::Deadline;
 use crate::shared::{Times, stripes_of};
 use crate::slot::Slot;
-use crate::{
-    Expiry, ItemCopy, MapCommand, Reader, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_RESERVES,
-};
+use crate::{Expiry, ItemCopy, MapCommand, Reader};
 
 /// The live items of a slice, oldest first. Their values are shared with the replica.
 #[derive(Debug)]
 pub struct ClosedSlice {
     attempt: u64,
     times: Times,
-    /// The clock by which the items have ages, if the receiver can read ages.
-    clock: Option<u64>,
-    /// The state version that the receiver can read.
-    version: u8,
+    /// The clock by which the items have ages.
+    clock: u64,
     slots: Vec<Slot>,
     bytes: u64,
     /// The number of items scanned. Each replica scans as many items to drop the slice.
@@ -28,10 +23,10 @@ pub struct ClosedSlice {
 
 impl Reader {
     /// The items of the slice that is closed in this attempt; `None` if this replica has no such
-    /// slice. `version` is the state version of the receiver, or a lower one.
+    /// slice. Both clusters must have [`crate::STATE_VERSION_BASE`].
     ///
     /// Reopening the slice during the scan is harmless, because an open slice cannot be given away.
-    pub fn closed_slice(&self, attempt: u64, version: u8) -> Option<ClosedSlice> {
+    pub fn closed_slice(&self, attempt: u64) -> Option<ClosedSlice> {
         let share = self.share().filter(|share| !share.is_fenced)?;
         share.slice.filter(|slice| slice.attempt == attempt)?;
         let (times, mut slots, mut scanned) = (self.shared.times(), Vec::new(), 0);
@@ -50,8 +45,7 @@ impl Reader {
         slots.sort_unstable_by_key(|slot| slot.order);
         let bytes = slots.iter().map(|slot| MemoryRules::Compact.item_bytes(slot.data.len())).sum();
         let clock = self.shared.clock.load(Ordering::Acquire);
-        let clock = (clock != 0 && STATE_VERSION_OF_RESERVES <= version).then_some(clock);
-        Some(ClosedSlice { attempt, times, clock, version, slots, bytes, scanned })
+        Some(ClosedSlice { attempt, times, clock, slots, bytes, scanned })
     }
 }
 
@@ -77,17 +71,8 @@ impl ClosedSlice {
                 expiry,
                 cas: slot.cas,
                 marks: slot.bits.marks(),
-                segment: match slot.bits.segment() {
-                    Segment::Used | Segment::Rewritten if self.clock.is_none() => {
-                        Segment::Protected
-                    }
-                    Segment::Rewritten if self.version < STATE_VERSION_OF_FLOORS => Segment::Used,
-                    segment @ (Segment::Probation
-                    | Segment::Used
-                    | Segment::Protected
-                    | Segment::Rewritten) => segment,
-                },
-                age: self.clock.map(|now| now.saturating_sub(slot.order.0)),
+                segment: slot.bits.segment(),
+                age: Some(self.clock.saturating_sub(slot.order.0)),
             })
         })
     }

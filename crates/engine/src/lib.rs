@@ -130,9 +130,9 @@ pub use stats::{EngineStats, OnEviction};
 pub use unavailable::{Full, Unavailable};
 pub use uses::{Use, Wake};
 pub use version::{
-    STATE_VERSION, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS, STATE_VERSION_OF_FLOORS,
-    STATE_VERSION_OF_MAPS, STATE_VERSION_OF_READS, STATE_VERSION_OF_RESERVES,
-    STATE_VERSION_OF_SESSIONS,
+    STATE_VERSION, STATE_VERSION_BASE, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS,
+    STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_READS,
+    STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS,
 };
 
 /// The most commands one batch may carry: a position takes the low 12 bits of a [`CasUnique`].

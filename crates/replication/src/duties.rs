@@ -31,6 +31,7 @@ pub(crate) mod due;
 pub(crate) mod failure_detector;
 pub(crate) mod lease;
 pub(crate) mod looks;
+pub(crate) mod raise;
 pub(crate) mod report_uses;
 pub(crate) mod roll_call;
 mod settings;

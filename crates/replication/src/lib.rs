@@ -29,17 +29,20 @@
 //! |---|---|
 //! | `node` | one node: its start, its life, and the handles to it |
 //! | `service` | the calls that peers may make |
+//! | `status` | what `status` shows, gathered from all members; it decides nothing |
 //! | `duties` | standing work: the lease, the log's length, time, settings, slow nodes |
 //! | `resize` | moves of keys between clusters |
 //! | `recover` | a new cluster from one survivor |
-//! | `status` | what `status` shows, gathered from all members |
+//! | `facts` | what a node knows, and what follows: readiness, limits, the state version |
 //! | `members` | how nodes join, are promoted, replaced and removed |
+//! | `words` | figures and names in messages |
 //!
 //! # Source
 //!
 //! Raft dissertation 4 (membership).
 
 mod duties;
+mod facts;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod members;
@@ -48,6 +51,7 @@ mod recover;
 mod resize;
 mod service;
 pub mod status;
+mod words;
 
 pub use client::agent::{Agent, AgentConfig};
 pub use client::link::NoStatus;
@@ -57,13 +61,13 @@ pub use client::route::reads::Prefetched;
 pub use client::route::writes::RoutedProposal;
 pub use consensus::raft::StartError;
 pub use consensus::raft::storage::data_dir::{DataDir, DataDirError, Durability};
+pub use facts::view::View;
 pub use members::error::MemberError;
 pub use members::plan::MemberChange;
 pub use node::{Addresses, Client, LogLimits, Node, NodeConfig, NotReady, start, start_here};
 pub use recover::image::{RecoveryImage, RecoveryImageError};
 pub use recover::survivor::{LiveNode, Survivor};
 pub use resize::request::{Resize, ResizeAction, ResizePlan};
-pub use status::view::View;
 pub use transport::env::fatal::Fatal;
 pub use transport::env::loading::Loading;
 pub use transport::env::random::seed_thread;

@@ -29,6 +29,7 @@ pub(crate) mod invitation;
 pub(crate) mod join;
 mod links;
 pub(crate) mod new_addresses;
+pub(crate) mod old_nodes;
 pub(crate) mod plan;
 mod priority;
 pub(crate) mod proof;

@@ -10,6 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ::client::agent::report::RefusedCommands;
 use ::client::link::explanation::Explanation;
 use consensus::raft::storage::Storage;
 use engine::{Backend as _, Unavailable};
@@ -23,15 +24,14 @@ use transport::peer::accept::Opening;
 use transport::peer::leader::Leader;
 use transport::peer::tls::PeerTls;
 
+use crate::facts::view::View;
+use crate::facts::{ClientFigures, Clients, NodeFacts};
 use crate::members::Members;
 use crate::members::error::MemberError;
 use crate::members::plan::MemberChange;
 use crate::recover::survivor::{self, Survivor};
 use crate::resize::keeper::MapKeeper;
 use crate::resize::request::{Resize, ResizePlan};
-use crate::status::collect::no_status;
-use crate::status::view::View;
-use crate::status::{ClientFigures, Clients, ClusterStatus, RefusedCommands, Reporter};
 
 mod client;
 mod config;
@@ -40,6 +40,7 @@ mod leave;
 mod life;
 mod outlook;
 mod readiness;
+mod report;
 mod standby;
 mod start;
 #[cfg(test)]
@@ -85,7 +86,7 @@ impl Node {
 
     /// Whether this node answers clients and is not cut off from a quorum.
     pub fn is_serving(&self) -> bool {
-        self.reporter().readiness.is_serving() && self.client.accepting()
+        self.facts().readiness.is_serving() && self.client.accepting()
     }
 
     /// Resolves with the reason when the node must stop.
@@ -99,24 +100,9 @@ impl Node {
         }
     }
 
-    /// The cluster as this node sees it; asks the peers, for half a second or four heartbeats at
-    /// most.
-    pub async fn status(&self) -> ClusterStatus {
-        let reporter = Arc::clone(self.reporter());
-        let status = self.on_raft_thread(async move { reporter.gather().await }).await;
-        status.unwrap_or_else(no_status)
-    }
-
     /// What this node waits for before it serves, in words that follow "waiting"; or nothing.
     pub fn waits(&self) -> String {
-        self.reporter().members.waiting.reason()
-    }
-
-    /// As [`Node::status`], with the nodes of all clusters that share the keys, and the agents.
-    pub async fn status_of_all(&self) -> ClusterStatus {
-        let reporter = Arc::clone(self.reporter());
-        let status = self.on_raft_thread(async move { reporter.gather_all().await }.boxed()).await;
-        status.unwrap_or_else(no_status)
+        self.facts().members.waiting.reason()
     }
 
     /// Sets the callbacks that count this node's clients. Only the first call has an effect.
@@ -126,7 +112,7 @@ impl Node {
         refused: impl Fn() -> RefusedCommands + Send + Sync + 'static,
     ) {
         let clients = Clients { figures: Box::new(figures), refused: Box::new(refused) };
-        let _ = self.reporter().clients.set(clients);
+        let _ = self.facts().clients.set(clients);
     }
 
     /// The state of `key`, for `raftcached explain`.
@@ -142,7 +128,7 @@ impl Node {
 
     /// This replica's view of the cluster.
     pub fn view(&self) -> View {
-        self.reporter().view()
+        self.facts().view()
     }
 
     /// Moves leadership to the node called `to`, or to the best other voter. Works on any node.
@@ -214,7 +200,7 @@ impl Node {
     fn map_keeper(&self) -> MapKeeper {
         let (home, router) =
             (Arc::clone(&self.client.parts), Arc::clone(self.client.writes.router()));
-        MapKeeper { home, router, reporter: Arc::clone(self.reporter()) }
+        MapKeeper { home, router, facts: Arc::clone(self.facts()) }
     }
 
     /// Lets other machines join a node that is alone: listens for them at `listen`, which others
@@ -253,8 +239,8 @@ impl Node {
     ///
     /// [`MemberError::Refused`] while a majority of the voters answers.
     pub async fn survivor(&self) -> Result<Survivor, MemberError> {
-        let reporter = Arc::clone(self.reporter());
-        self.on_raft_thread(async move { survivor::survivor(&reporter).await })
+        let facts = Arc::clone(self.facts());
+        self.on_raft_thread(async move { survivor::survivor(&facts).await })
             .await
             .unwrap_or(Err(MemberError::NoLeader))
     }
@@ -272,7 +258,7 @@ impl Node {
     ) -> Result<(), MemberError> {
         let node = self.clone();
         self.on_raft_thread(async move {
-            survivor::save(node.reporter(), &node.offload, file, &discard).await
+            survivor::save(node.facts(), &node.offload, file, &discard).await
         })
         .await
         .unwrap_or(Err(MemberError::NoLeader))
@@ -299,8 +285,8 @@ impl Node {
         Forward { channels, serve_here }
     }
 
-    fn reporter(&self) -> &Arc<Reporter> {
-        &self.client.parts.reporter
+    fn facts(&self) -> &Arc<NodeFacts> {
+        &self.client.parts.facts
     }
 
     /// Resolves once the raft thread has run a task, which shows that the thread does not hang.

@@ -1,37 +1,41 @@
 //! The status of a cluster, as `/v1/status` and `raftcached status -o json` show it.
+//!
+//! This folder only presents: it has no state, and nothing that decides may use it.
 
-pub(crate) mod agents;
-pub(crate) mod collect;
-pub(crate) mod copies;
+mod agents;
+mod collect;
 mod endpoints;
-pub(crate) mod keys;
+mod keys;
 mod last_seen;
-pub(crate) mod options;
-pub(crate) mod overall;
-pub(crate) mod own;
+mod log;
+mod options;
+mod overall;
 mod priorities;
-mod readiness;
 mod reserves;
-pub(crate) mod risks;
-mod roll;
 mod sessions;
-pub(crate) mod upgrade;
 mod verdict;
-pub(crate) mod view;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use agents::{AgentTrouble, MOVES_ITEMS, SilentAgent};
+pub use agents::{AgentTrouble, SilentAgent};
 pub use client::agent::report::{AgentStatus, Rates, RefusedCommands, TlsStatus};
-pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
-pub(crate) use own::{Clients, Reporter};
-pub(crate) use reserves::SESSION_KEYS;
-pub use reserves::{ReserveStatus, prefix_text};
-pub(crate) use sessions::gap_text;
-pub use sessions::{SessionLoss, SessionStatus};
+pub(crate) use collect::no_status;
+pub use keys::{HolderStatus, KeysStatus, MoveStatus};
+pub(crate) use log::StatusLog;
+pub use reserves::ReserveStatus;
 pub use verdict::Severity;
+
+pub use crate::facts::ClientFigures;
+use crate::facts::NodeFacts;
+pub use crate::facts::agents::MOVES_ITEMS;
+pub use crate::facts::sessions::{SessionLoss, SessionStatus};
+pub use crate::words::{percent, prefix_text};
+
+/// Gathers a [`ClusterStatus`], which may wait for silent members.
+#[derive(Clone, Copy)]
+pub(crate) struct Reporter<'a>(pub(crate) &'a NodeFacts);
 
 /// The cluster as one node sees it, gathered from every member that answered in time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,20 +154,6 @@ pub struct Slowness {
     pub best_us: u64,
     /// Whether the finding still holds.
     pub is_current: bool,
-}
-
-/// The clients of one node. All figures except `connections` only grow, until a restart or
-/// `stats reset`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClientFigures {
-    /// Open connections.
-    pub connections: u64,
-    /// Keys that clients have asked for.
-    pub gets: u64,
-    /// Keys that were found.
-    pub hits: u64,
-    /// Storage commands.
-    pub sets: u64,
 }
 
 /// One raft group.

@@ -11,11 +11,14 @@ use std::path::Path;
 const CRATES: &[&str] = &["replication", "client", "consensus", "transport"];
 
 /// The layers, from the top down. The `lib.rs` of its crate describes each of them.
-const LAYERS: [&str; 21] = [
-    "node", "service", "duties", "resize", "recover", "status", "members", "lead", "agent",
-    "route", "link", "dispatch", "read", "write", "raft", "apply", "forward", "peer", "time",
-    "timing", "env",
+const LAYERS: [&str; 23] = [
+    "node", "service", "status", "duties", "resize", "recover", "facts", "members", "words",
+    "lead", "agent", "route", "link", "dispatch", "read", "write", "raft", "apply", "forward",
+    "peer", "time", "timing", "env",
 ];
+
+/// The files above `status` that use it. They only pass it on to operators.
+const PRESENTERS: [&str; 2] = ["node/report.rs", "service/cluster/status.rs"];
 
 /// The only folder that may name openraft, so that an upgrade of openraft touches one folder.
 const OPENRAFT: &str = "raft";
@@ -49,7 +52,7 @@ fn read_sources(folder: &Path, prefix: &str, sources: &mut Vec<Source>) -> io::R
             read_sources(&entry.path(), &format!("{path}/"), sources)?;
         } else if path.ends_with(".rs") {
             let text = fs::read_to_string(entry.path())?;
-            let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+            let text = text.split("mod tests {").next().unwrap_or_default();
             let lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
             sources.push(Source { path, code: lines.collect::<Vec<_>>().join("\n") });
         }
@@ -79,6 +82,16 @@ fn a_folder_uses_only_folders_below_it() -> io::Result<()> {
         }
     }
     assert!(upwards.is_empty(), "{upwards:#?}");
+    Ok(())
+}
+
+#[test]
+fn nothing_that_decides_uses_the_status() -> io::Result<()> {
+    let mut sources = sources()?;
+    sources.retain(|source| source.layer() != "status" && source.uses("status"));
+    let mut users: Vec<_> = sources.iter().map(|source| source.path.as_str()).collect();
+    users.sort_unstable();
+    assert_eq!(users, PRESENTERS);
     Ok(())
 }
 

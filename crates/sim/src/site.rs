@@ -375,6 +375,9 @@ impl Site {
             if !view.serving {
                 return Some(format!("n{name} does not serve: {view:?}"));
             }
+            if view.state_version != engine::STATE_VERSION {
+                return Some(format!("n{name} stays at state version {}", view.state_version));
+            }
             if !view.settled || view.voters != replicas {
                 return Some(format!("n{name} sees the voters {:?} of {replicas:?}", view.voters));
             }

@@ -56,6 +56,10 @@ pub struct Member {
     /// there is none.
     #[prost(uint64, tag = "7")]
     pub succeeds: u64,
+    /// For a founder of the cluster: the state version that all founders could read. 0 for other
+    /// members, and if a founder ran 0.5.0.
+    #[prost(uint32, tag = "8")]
+    pub founded_with: u32,
 }
 /// One member with its replica id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -495,6 +499,9 @@ pub struct HelloReply {
     /// The node has been slow lately, and is the last choice for a leader.
     #[prost(bool, tag = "16")]
     pub was_slow: bool,
+    /// As in `StatusReply`; 0: the node runs 0.5.0 or earlier.
+    #[prost(uint32, tag = "17")]
+    pub state_version: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FormRequest {

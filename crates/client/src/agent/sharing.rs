@@ -17,9 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{
-    Command, Holder, JoinAs, KeyMap, MapCommand, Outcome, Part, STATE_VERSION_OF_RESERVES,
-};
+use engine::{Command, Holder, JoinAs, KeyMap, MapCommand, Outcome, Part, STATE_VERSION_BASE};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -248,7 +246,7 @@ fn whole_of(views: &[ClusterView], known: Option<u64>) -> Result<Option<u64>, St
 fn first_map(views: &[ClusterView], whole: u64) -> Option<KeyMap> {
     let holder = |(number, view): (u16, &ClusterView)| {
         let is_ready = view.part == Some(part_of(views, whole, number))
-            && STATE_VERSION_OF_RESERVES <= view.state_version;
+            && STATE_VERSION_BASE <= view.state_version;
         let peers = peers_of(view.members.values());
         is_ready.then_some(Holder { id: view.cluster, peers, leaves: false })
     };

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::{
-    Command, HolderId, JoinAs, KeyMap, MapCommand, Outcome, STATE_VERSION_OF_MAPS,
-    STATE_VERSION_OF_RESERVES, Share, Unavailable,
+    Command, HolderId, JoinAs, KeyMap, MapCommand, Outcome, STATE_VERSION_BASE, Share, Unavailable,
 };
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -110,18 +109,9 @@ impl Survey {
         })
     }
 
-    /// Whether the cluster may write this state version.
-    pub fn has_version(&self, version: u8) -> bool {
-        u32::from(version) <= self.leader.state_in_use
-    }
-
-    /// Whether all nodes of the cluster understand `map`.
-    pub fn reads(&self, map: &KeyMap) -> bool {
-        self.has_version(if map.is_reversed() {
-            STATE_VERSION_OF_RESERVES
-        } else {
-            STATE_VERSION_OF_MAPS
-        })
+    /// Whether the cluster has the state version without which it takes no part in resharding.
+    pub fn is_current(&self) -> bool {
+        u32::from(STATE_VERSION_BASE) <= self.leader.state_in_use
     }
 
     /// Gives the cluster its first map. False if it refuses, because it has items or a map.

@@ -205,7 +205,7 @@ async fn restore_lost_clusters(router: Arc<Router>, dialer: Dialer, unmapped: &N
 async fn restore(link: &Link, dialer: &Dialer, holder: &Holder, map: &KeyMap) {
     let Ok(found) = Survey::of(&link.channels, &holder.peers).await else { return };
     // Behind an address that is silent, the old cluster may still serve its keys.
-    if found.share.is_some() || !found.reads(map) || found.check_whole().is_err() {
+    if found.share.is_some() || !found.is_current() || found.check_whole().is_err() {
         return;
     }
     let role = if found.holder_id() == holder.id { JoinAs::Founder } else { JoinAs::Replacement };

@@ -126,11 +126,7 @@ impl Replica {
             let closed = self.run(Command::Map(MapCommand::Close { version, end }));
             let Outcome::Stored(CasUnique(attempt)) = closed else { panic!("{closed:?}") };
             send(MapCommand::Expect { version, slice: Slice { attempt, end } });
-            for old in [6, 7] {
-                let slice = reader.closed_slice(attempt, old).unwrap();
-                assert!(slice.copies().all(|copy| batch::version_of(&Command::Map(copy)) == old));
-            }
-            reader.closed_slice(attempt, STATE_VERSION).unwrap().copies().for_each(&mut send);
+            reader.closed_slice(attempt).unwrap().copies().for_each(&mut send);
             self.run(Command::Map(MapCommand::Give { attempt }));
             send(MapCommand::Adopt { map: &reader.share().unwrap().map.encode() });
         }

@@ -20,25 +20,27 @@ use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use transport::env::fatal::Fatal;
 
 use crate::duties::looks::Looks;
-use crate::duties::settings::SettingsKeeper;
+use crate::duties::raise::raise_if_due;
+use crate::duties::settings::keep_settings;
+use crate::facts::NodeFacts;
 use crate::members::heard::MemberStatus;
-use crate::status::Reporter;
 
 /// The task, with what its errands remember.
 pub(crate) struct RollCall {
-    reporter: Arc<Reporter>,
+    facts: Arc<NodeFacts>,
     writer: Arc<Writer>,
     /// Further addresses at which members may be.
     join: Vec<String>,
-    settings: SettingsKeeper,
-    logged: Mutex<String>,
+    on_answers: OnAnswers,
     removed_since: OnceLock<Instant>,
 }
+
+/// Gets the answers of each round, after this node has acted on them.
+pub(crate) type OnAnswers = Box<dyn Fn(&[MemberStatus]) + Send + Sync>;
 
 /// One round of calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,14 +98,18 @@ impl Errand {
 }
 
 impl RollCall {
-    pub(crate) fn new(reporter: Arc<Reporter>, writer: Arc<Writer>, join: Vec<String>) -> Self {
-        let (settings, logged, removed_since) = Default::default();
-        Self { reporter, writer, join, settings, logged, removed_since }
+    pub(crate) fn new(
+        facts: Arc<NodeFacts>,
+        writer: Arc<Writer>,
+        join: Vec<String>,
+        on_answers: OnAnswers,
+    ) -> Self {
+        Self { facts, writer, join, on_answers, removed_since: OnceLock::new() }
     }
 
     /// Runs until raft stops.
     pub(crate) async fn run(self, looks: Looks) {
-        let replica = &self.reporter.members.replica;
+        let replica = &self.facts.members.replica;
         let (mut changes, mut was_member) = (replica.watch_members(), false);
         let (mut begun, mut under_way) = (BTreeMap::new(), BTreeSet::new());
         let (mut errands, mut look_at) = (FuturesUnordered::new(), Instant::now());
@@ -133,7 +139,7 @@ impl RollCall {
     }
 
     fn situation(&self, view: &RaftView, was_member: bool) -> Situation {
-        let (members, replica) = (&self.reporter.members, &self.reporter.members.replica);
+        let (members, replica) = (&self.facts.members, &self.facts.members.replica);
         Situation {
             leads: view.leads(),
             needs_heir: replica.needs_heir(),
@@ -146,7 +152,7 @@ impl RollCall {
     }
 
     async fn perform(&self, errand: Errand, view: RaftView) -> Errand {
-        let members = &self.reporter.members;
+        let members = &self.facts.members;
         match errand {
             Errand::AskStatus => {
                 while let Some(pause) = self.ask_status().await {
@@ -164,21 +170,24 @@ impl RollCall {
 
     /// Returns the time after which to ask again, if that is soon.
     async fn ask_status(&self) -> Option<Duration> {
-        let (reporter, replica) = (&*self.reporter, &self.reporter.members.replica);
+        let (facts, replica) = (&*self.facts, &self.facts.members.replica);
         let Replica { channels, patience, peers, timing, .. } = &**replica;
-        reporter.lacks_descriptors.store(!channels.net.has_descriptors(), Ordering::Relaxed);
-        let answers = reporter.ask_members().await;
+        facts.lacks_descriptors.store(!channels.net.has_descriptors(), Ordering::Relaxed);
+        let answers = facts.ask_members().await;
         let voters =
             answers.iter().filter(|answer| answer.voter && answer.id != channels.identity.id);
         let round_trip = voters.filter_map(|voter| peers.get(voter.id).reach.round_trip()).max();
         patience.set_round_trip(round_trip.unwrap_or_default().min(timing.round_trip_max()));
-        compare_copies(reporter, &answers);
+        compare_copies(facts, &answers);
         let clients = answers.iter().filter_map(|it| Some((it.id, it.reply()?.clients?)));
-        reporter
-            .agents
-            .count_traffic(clients.map(|(id, it)| (id, it.gets.saturating_add(it.sets))));
-        log_isolation(reporter, &answers, &mut self.logged.lock());
-        self.settings.keep(reporter, &self.writer, &answers).await
+        facts.agents.count_traffic(clients.map(|(id, it)| (id, it.gets.saturating_add(it.sets))));
+        // A replica that has not caught up may have an older state version than its cluster.
+        if facts.readiness.has_begun() {
+            raise_if_due(facts, &self.writer, &answers).await;
+        }
+        let pause = keep_settings(facts, &self.writer, &answers).await;
+        (self.on_answers)(&answers);
+        pause
     }
 }
 
@@ -188,27 +197,10 @@ fn hurry(begun: &mut BTreeMap<Errand, Instant>) {
 }
 
 /// Ends this node if its items are not those of its cluster.
-fn compare_copies(reporter: &Reporter, answers: &[MemberStatus]) {
-    if let Some(index) = reporter.differs(answers).filter(|_| reporter.readiness.is_serving()) {
+fn compare_copies(facts: &NodeFacts, answers: &[MemberStatus]) {
+    if let Some(index) = facts.differs(answers).filter(|_| facts.readiness.is_serving()) {
         let why = format!("its items differ from those of the others after log entry {index}");
-        reporter.members.replica.fatal.raise(Fatal::Strayed(why));
-    }
-}
-
-/// Logs the verdict each time it changes while there is no quorum, and when the quorum is back.
-fn log_isolation(reporter: &Reporter, answers: &[MemberStatus], logged: &mut String) {
-    let replica = &reporter.members.replica;
-    if !replica.contact.is_isolated(&replica.timing) {
-        if !std::mem::take(logged).is_empty() {
-            tracing::info!("quorum restored");
-        }
-        return;
-    }
-    // A node without a cluster logs its reason in `JoinState::explain` instead.
-    let status = reporter.summarize(answers);
-    if !status.quorum && status.verdict != *logged && reporter.members.waiting.reason().is_empty() {
-        tracing::error!("{}", status.verdict);
-        *logged = status.verdict;
+        facts.members.replica.fatal.raise(Fatal::Strayed(why));
     }
 }
 

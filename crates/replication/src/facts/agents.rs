@@ -1,23 +1,22 @@
 //! The agents that call this node, and those that have stopped.
 
-mod fleet;
 mod gather;
 mod meter;
+mod record;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use client::agent::report::{printable, printable_up_to};
+use client::agent::report::{AgentStatus, Rates, TlsStatus, printable, printable_up_to};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 
-use self::fleet::{AgentRecord, WARNING_FOR};
-pub use self::fleet::{AgentTrouble, SilentAgent};
 use self::meter::Meter;
-use crate::status::{AgentStatus, Rates, TlsStatus};
+pub(crate) use self::record::AgentRecord;
+use self::record::WARNING_FOR;
 
 /// This node's record of each agent.
 #[derive(Default)]
@@ -84,7 +83,7 @@ impl Agents {
         table.requests_of_all = table.nodes.values().chain(of_agents).map(Meter::recent).sum();
     }
 
-    pub(super) fn requests_of_nodes(&self) -> f64 {
+    pub(crate) fn requests_of_nodes(&self) -> f64 {
         self.0.lock().nodes.values().map(Meter::recent).sum()
     }
 

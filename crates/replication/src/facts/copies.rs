@@ -4,10 +4,10 @@ use consensus::raft::quorum::majority;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 
+use crate::facts::NodeFacts;
 use crate::members::heard::MemberStatus;
-use crate::status::Reporter;
 
-impl Reporter {
+impl NodeFacts {
     /// The log index at which this replica differs from its cluster, according to the replies in
     /// `members`; `None` if no divergence is evident.
     pub(crate) fn differs(&self, members: &[MemberStatus]) -> Option<u64> {

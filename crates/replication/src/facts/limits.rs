@@ -1,4 +1,4 @@
-//! The limits that follow from the options of all voters, and warnings when the options differ.
+//! The limits that follow from the options of all voters, and how two shards differ in theirs.
 //!
 //! The same limits hold under every leader: a leader that was started without `-m` must not evict
 //! items that fit into the memory that the others were given.
@@ -9,10 +9,11 @@ use canary::Canary;
 use client::link::survey::Survey;
 use engine::{Reserves, Settings};
 
+use crate::facts::NodeFacts;
 use crate::members::heard::MemberStatus;
-use crate::status::{Reporter, prefix_text};
+use crate::words::prefix_text;
 
-impl Reporter {
+impl NodeFacts {
     /// The limits that the cluster should have now, by what `members` say.
     pub(crate) fn agreed(&self, members: &[MemberStatus]) -> Settings {
         if Canary::LimitOfLeader.is_planted() {
@@ -54,38 +55,6 @@ fn agree(now: Settings, voters: &[Option<Settings>]) -> Settings {
     voters.reduce(both).unwrap_or(now)
 }
 
-/// A line for each option that is not the same on all voters; the cluster's limits are those of
-/// `now`.
-pub(crate) fn differences(now: Settings, members: &[MemberStatus]) -> Vec<String> {
-    let line = |(option, spell): (&str, FormatOption)| {
-        difference(option, &spell(&now), members, |voter| Some(spell(&voter.started_with()?)))
-    };
-    OPTIONS.into_iter().filter_map(line).collect()
-}
-
-/// A line about `option`, if `spell` differs among the voters for which it is known.
-pub(super) fn difference(
-    option: &str,
-    now: &str,
-    members: &[MemberStatus],
-    spell: impl Fn(&MemberStatus) -> Option<String>,
-) -> Option<String> {
-    let mut nodes = BTreeMap::<_, Vec<_>>::new();
-    for voter in members.iter().filter(|member| member.voter) {
-        if let Some(value) = spell(voter) {
-            nodes.entry(value).or_default().push(&*voter.member.name);
-        }
-    }
-    let parts = nodes.iter().map(|(value, names)| format!("{value} on {}", names.join(", ")));
-    let parts = parts.collect::<Vec<_>>().join("; ");
-    (1 < nodes.len()).then(|| {
-        format!(
-            "The nodes have different options: {parts}. The cluster uses {now}. Restart nodes so \
-             that all have the same {option}."
-        )
-    })
-}
-
 /// The options in which `cluster` differs from `other` so that clients can notice it, if any.
 pub(crate) fn disagreement(cluster: &Survey, other: &Survey) -> Option<String> {
     let (own, others) = (visible_options(cluster), visible_options(other));
@@ -122,28 +91,25 @@ fn visible_options(cluster: &Survey) -> BTreeMap<usize, BTreeSet<String>> {
 }
 
 /// Writes an option as it is typed.
-type FormatOption = fn(&Settings) -> String;
+pub(crate) type FormatOption = fn(&Settings) -> String;
 
-const OPTIONS: [(&str, FormatOption); 3] = [
+/// The options that [`Settings`] holds.
+pub(crate) const OPTIONS: [(&str, FormatOption); 3] = [
     ("-m", |settings| format!("-m {}", settings.memory_limit >> 20)),
     ("-M", |settings| if settings.evict { "no -M" } else { "-M" }.to_owned()),
     ("-I", |settings| format!("-I {}", settings.item_len_max)),
 ];
 
 #[cfg(test)]
-mod tests {
-    use transport::pb;
-    use transport::peer::member::Member;
-
+pub(crate) mod tests {
     use super::*;
-    use crate::members::heard::Heard;
 
-    const fn started(mebibytes: u64, evict: bool, item_len_max: u64) -> Settings {
+    pub(crate) const fn started(mebibytes: u64, evict: bool, item_len_max: u64) -> Settings {
         Settings { memory_limit: mebibytes << 20, evict, item_len_max }
     }
 
-    const LARGE: Settings = started(256, true, 2048);
-    const SMALL: Settings = started(64, true, 1024);
+    pub(crate) const LARGE: Settings = started(256, true, 2048);
+    pub(crate) const SMALL: Settings = started(64, true, 1024);
 
     /// A leader that was started without `-m` must not make the cluster evict items.
     #[test]
@@ -161,34 +127,5 @@ mod tests {
         for (name, now, voters, want) in cases {
             assert_eq!(agree(now, &voters), want, "case: {name}");
         }
-    }
-
-    #[test]
-    fn what_differs_is_named_with_its_nodes() {
-        let member = |(name, options): (&str, Option<Settings>)| MemberStatus {
-            id: 1,
-            member: Member { name: name.to_owned(), ..Member::default() },
-            voter: name != "learner",
-            said: Heard::Status(std::sync::Arc::new(pb::StatusReply {
-                started_with: options.map(pb::Limits::from),
-                ..pb::StatusReply::default()
-            })),
-        };
-        let members = |options: [Option<Settings>; 3]| {
-            let named = ["n1", "n2", "n3"].into_iter().zip(options);
-            named.chain([("learner", Some(started(7, false, 7)))]).map(member).collect::<Vec<_>>()
-        };
-        let same = members([Some(SMALL), None, Some(SMALL)]);
-        assert_eq!(differences(SMALL, &same), Vec::<String>::new());
-        let lines = differences(LARGE, &members([Some(LARGE), Some(SMALL), Some(LARGE)]));
-        assert_eq!(
-            lines,
-            [
-                "The nodes have different options: -m 256 on n1, n3; -m 64 on n2. The cluster uses \
-                 -m 256. Restart nodes so that all have the same -m.",
-                "The nodes have different options: -I 1024 on n2; -I 2048 on n1, n3. The cluster \
-                 uses -I 2048. Restart nodes so that all have the same -I.",
-            ]
-        );
     }
 }

@@ -1,81 +1,20 @@
-//! This node's own part of the status.
+//! What this node says of itself.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::Ordering;
 
+use client::agent::report::RefusedCommands;
 use client::route::router::Reach;
 use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
-use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
-use parking_lot::Mutex;
+use engine::{EngineStats, STATE_VERSION};
 use transport::pb;
 use transport::peer::member::ReplicaId;
 use transport::peer::version::Versions;
 use transport::timing::micros;
 
-use crate::members::Members;
-use crate::status::agents::Agents;
-use crate::status::keys::MoveFacts;
-use crate::status::readiness::Readiness;
-use crate::status::upgrade::UpgradeStep;
-use crate::status::{ClientFigures, RefusedCommands};
+use crate::facts::{ClientFigures, NodeFacts};
 
-/// The options with which this node was started; see `NodeConfig`.
-pub(crate) struct Options {
-    pub(crate) settings: Settings,
-    pub(crate) reserves: Reserves,
-    /// How many nodes the option `--join` names.
-    pub(crate) named: usize,
-    /// The option `--bootstrap-expect`, or 0.
-    pub(crate) founders: usize,
-    pub(crate) waits_for_map: bool,
-    pub(crate) of_clients: Vec<String>,
-}
-
-/// Reports this node's status, and asks the other members for theirs.
-pub(crate) struct Reporter {
-    pub(crate) members: Arc<Members>,
-    pub(crate) options: Options,
-    /// The next step of an upgrade, by the last replies of the members.
-    pub(super) upgrade: Mutex<Option<UpgradeStep>>,
-    pub(super) moves: MoveFacts,
-    pub(crate) agents: Agents,
-    pub(crate) readiness: Readiness,
-    /// Set while a replica with a past has not made sure that its cluster is still on the map.
-    pub(crate) may_be_written_off: AtomicBool,
-    /// The peer addresses of the last shard that has named its own in a call.
-    pub(crate) calling_shard: Mutex<Vec<String>>,
-    /// As of the last roll call, because the check takes system calls.
-    pub(crate) lacks_descriptors: AtomicBool,
-    pub(crate) clients: OnceLock<Clients>,
-}
-
-/// Callbacks that describe the clients of this node, because this crate does not know them.
-pub(crate) struct Clients {
-    pub(crate) figures: Box<dyn Fn() -> ClientFigures + Send + Sync>,
-    pub(crate) refused: Box<dyn Fn() -> RefusedCommands + Send + Sync>,
-}
-
-impl Reporter {
-    pub(crate) fn new(members: Arc<Members>, options: Options) -> Self {
-        let (upgrade, moves, agents, clients) = Default::default();
-        let may_be_written_off = members.replica.log.has_past().into();
-        let readiness =
-            Readiness::new(Arc::clone(&members), options.named != 0, options.waits_for_map);
-        Self {
-            members,
-            options,
-            upgrade,
-            moves,
-            agents,
-            readiness,
-            may_be_written_off,
-            calling_shard: Mutex::default(),
-            lacks_descriptors: AtomicBool::new(false),
-            clients,
-        }
-    }
-
+impl NodeFacts {
     /// The replicas that answer this leader.
     fn answered(&self, view: &RaftView) -> Vec<ReplicaId> {
         let lately = self.members.replica.timing.alive_within();
@@ -93,7 +32,7 @@ impl Reporter {
         view.members().map(now).collect()
     }
 
-    /// As [`Reporter::own`], with what only members judge.
+    /// As [`NodeFacts::own`], with what only members judge.
     pub(crate) fn own_for_members(&self) -> pb::StatusReply {
         let view = self.members.replica.view();
         let trust = |id| self.members.replica.peers.get(id).said?.trust.clone();
@@ -186,8 +125,32 @@ impl Reporter {
             forgets_map: !identity.on_disk && !self.options.waits_for_map,
             protocol: Versions::OURS.max,
             trust: self.members.replica.channels.tls().map(|tls| tls.trust()),
-            move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
+            move_obstacle: self.shards.obstacle.lock().unwrap_or_default().to_owned(),
             ..Default::default()
+        }
+    }
+
+    /// Figures that this node knows by itself.
+    pub(crate) fn cluster_stats(&self, each: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
+        let (own, identity) = (self.own(), self.members.identity());
+        let lease = &self.members.replica.leading.lease;
+        each("cluster_id", &identity.cluster());
+        each("node_name", &identity.me().name);
+        each("admin_address", &identity.me().admin);
+        each("replica_id", &identity.id);
+        each("state", &own.state);
+        each("term", &own.term);
+        each("leader_id", &own.leader);
+        each("commit_index", &own.commit);
+        each("applied_index", &own.applied);
+        each("lease_valid", &u8::from(lease.is_valid()));
+        each("read_policy", &if lease.is_used { "lease" } else { "quorum" });
+        let (index, digest) = self.members.replica.applied.digests().pop().unwrap_or_default();
+        each("digest", &format_args!("{digest:016x}"));
+        each("digest_at", &index);
+        each("has_moving_agent", &u8::from(own.has_moving_agent));
+        if let Some(share) = self.members.replica.reader.share() {
+            each("key_share_ppm", &share.map.share_ppm(share.id));
         }
     }
 }

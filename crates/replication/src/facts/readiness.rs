@@ -25,7 +25,7 @@ impl Readiness {
     }
 
     /// Whether this replica has caught up, and has not been removed since.
-    pub(super) fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.serving.load(Ordering::Acquire)
     }
 

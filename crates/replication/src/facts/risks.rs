@@ -3,7 +3,7 @@
 use transport::pb;
 
 /// A warning, if a member would begin a second cluster when the others cannot reach it.
-pub(super) fn of_forming<'a>(nodes: impl Iterator<Item = &'a pb::StatusReply>) -> Option<String> {
+pub(crate) fn of_forming<'a>(nodes: impl Iterator<Item = &'a pb::StatusReply>) -> Option<String> {
     let names = names(nodes.filter(|node| node.forms_alone))?;
     Some(format!(
         "If {names} restarted out of the others' reach, it would serve an empty cluster: list all \

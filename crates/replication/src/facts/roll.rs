@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::{Peer, ReplicaId, member_from};
 
+use crate::facts::NodeFacts;
 use crate::members::heard::{Heard, MemberStatus, sort_by_name};
-use crate::status::Reporter;
 
-impl Reporter {
+impl NodeFacts {
     /// Asks all members, this node among them, for their status.
     pub(crate) async fn ask_members(&self) -> Vec<MemberStatus> {
         let (view, identity) = (self.members.replica.view(), self.members.identity());
@@ -51,8 +51,8 @@ impl Reporter {
         answers
     }
 
-    /// As [`Reporter::ask_members`], for a judgement, with bad links tried again.
-    pub(super) async fn ask_with_links(&self) -> Vec<MemberStatus> {
+    /// As [`NodeFacts::ask_members`], for a judgement, with bad links tried again.
+    pub(crate) async fn ask_with_links(&self) -> Vec<MemberStatus> {
         let mut answers = self.ask_members().await;
         self.members.check_links(&mut answers).await;
         answers
@@ -63,6 +63,16 @@ impl Reporter {
         let said = Heard::Status(Arc::new(self.own_for_members()));
         self.members.note_answer(self.members.identity().id, Instant::now(), true, &said);
         said
+    }
+
+    /// The members that have left and are expected back, if fewer than `wanted` nodes vote.
+    pub(crate) fn absent(&self, members: &[MemberStatus], wanted: usize) -> Vec<MemberStatus> {
+        if wanted <= members.iter().filter(|member| member.voter).count() {
+            return Vec::new();
+        }
+        let absent = self.members.absent.list(&self.members.replica.view()).into_iter();
+        let said = || Heard::unreachable(String::new(), true);
+        absent.map(|member| MemberStatus { id: 0, member, voter: false, said: said() }).collect()
     }
 
     /// Whether `id` lives: it calls this node, or this node follows it.

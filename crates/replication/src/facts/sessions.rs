@@ -3,8 +3,8 @@
 use engine::{Cause, Gap, MassLoss};
 use serde::{Deserialize, Serialize};
 
-use crate::members::heard::MemberStatus;
-use crate::status::Reporter;
+use crate::facts::NodeFacts;
+use crate::words::gap_text;
 
 /// The sessions in the replica of one node. Times are cluster time, in milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,9 +55,9 @@ pub struct SessionLoss {
     pub cause: String,
 }
 
-impl Reporter {
+impl NodeFacts {
     /// `None` until the replica has applied a command.
-    pub(super) fn own_sessions(&self) -> Option<SessionStatus> {
+    pub(crate) fn own_sessions(&self) -> Option<SessionStatus> {
         let (replica, identity) = (&self.members.replica, self.members.identity());
         let reader = &replica.reader;
         let (stats, ends) = (reader.stats(), reader.session_ends());
@@ -89,44 +89,9 @@ impl Reporter {
     }
 }
 
-impl SessionStatus {
-    /// The counts of the leader of the newest term, if it has reported them.
-    pub(super) fn of_leader(answers: &[MemberStatus]) -> Option<Self> {
-        let replies = answers.iter().filter_map(MemberStatus::reply);
-        let leader = replies.max_by_key(|said| (said.term, !said.sessions.is_empty()))?;
-        serde_json::from_str(&leader.sessions).ok()
-    }
-
-    pub(super) fn has_recent_eviction(&self) -> bool {
-        self.last_eviction_ms.is_some_and(|at_ms| is_recent(at_ms, self.now_ms))
-    }
-
-    /// For the operator: whether many users have lately been logged out.
-    pub(super) fn note(&self) -> Option<String> {
-        let SessionLoss { at_ms, count, cause } = self.mass_loss.as_ref()?;
-        let ago_s = self.now_ms.saturating_sub(*at_ms) / 1000;
-        Some(format!(
-            "Many users were logged out {ago_s} s ago: {count} sessions were {cause} within a \
-             minute. See docs/operating/users-are-logged-out.md."
-        ))
-    }
-}
-
 /// Whether the notes still mention an event. The runbooks of the alerts rely on them.
-pub(super) fn is_recent(at_ms: u64, now_ms: u64) -> bool {
+pub(crate) fn is_recent(at_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(at_ms) < NOTED_MS
-}
-
-/// The event at which a history begins.
-pub(crate) fn gap_text(gap: Gap) -> &'static str {
-    match gap {
-        Gap::Formed => "the cluster was formed",
-        Gap::Snapshot => "a node restarted or caught up from a snapshot",
-        Gap::Recovered => "the cluster was recovered from one node",
-        Gap::Moved => "keys were assigned to this shard",
-        Gap::Resized => "the memory limit changed",
-        Gap::Overflow => "earlier removals no longer fit",
-    }
 }
 
 const NOTED_MS: u64 = 15 * 60 * 1000;

@@ -1,11 +1,17 @@
 //! Upgrades: which state version all members can read, and what is left to do until it may be used.
+//!
+//! A state below [`STATE_VERSION_BASE`] is raised without an operator, and only once: to that
+//! version, so that the nodes can still roll back to the last release, or to the version of the
+//! founders if the cluster is new. Each later raise needs `member finish-upgrade`.
 
 use std::fmt;
 
-use engine::{Command, STATE_VERSION_FIRST, Unavailable};
+use engine::{Command, STATE_VERSION_BASE, Unavailable};
+use transport::env::fatal::WAY_FORWARD;
 
+use crate::facts::NodeFacts;
 use crate::members::heard::MemberStatus;
-use crate::status::Reporter;
+use crate::members::old_nodes::check_programs;
 
 /// The next thing that an operator has to do for an upgrade.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,16 +35,6 @@ impl fmt::Display for UpgradeStep {
 }
 
 impl UpgradeStep {
-    /// The note that `status` shows for this step.
-    fn note(&self) -> String {
-        let agents =
-            if matches!(self, Self::Finish(_)) { " once all agents are upgraded" } else { "" };
-        format!(
-            "The upgrade is not finished: {self}{agents}. Until then, commands that only the new \
-             version has are refused. Once it is finished, no node can go back to the old version."
-        )
-    }
-
     /// The step after which `members` can use more than the state version `now`, if one of them
     /// can.
     fn next(now: u8, members: &[&MemberStatus]) -> Option<Self> {
@@ -50,7 +46,8 @@ impl UpgradeStep {
             let members = members.iter().filter(|member| wanted(member.state_version()));
             members.map(|member| member.member.name.as_str()).collect::<Vec<_>>().join(", ")
         };
-        let old = names(&|version| version.is_some_and(|version| version <= now));
+        let least = now.saturating_add(1).max(STATE_VERSION_BASE);
+        let old = names(&|version| version.is_some_and(|version| version < least));
         let silent = names(&|version| version.is_none());
         Some(match (old.is_empty(), silent.is_empty()) {
             (false, _) => Self::Install(old),
@@ -63,13 +60,19 @@ impl UpgradeStep {
 impl MemberStatus {
     /// The newest state version that the member reads; `None` if it does not respond.
     fn state_version(&self) -> Option<u8> {
-        self.reply().map(|said| version_from(said.state_version))
+        self.reply().map(|said| u8::try_from(said.state_version).unwrap_or(u8::MAX))
     }
 }
 
-impl Reporter {
-    /// Updates the next upgrade step from the members' state versions.
+impl NodeFacts {
+    /// Updates the next upgrade step from the members' state versions. Ends a node that has not begun
+    /// to serve, if a member is too old to run beside it.
     pub(super) fn note_versions(&self, members: &[MemberStatus]) {
+        if !self.readiness.has_begun()
+            && let Err(fatal) = check_programs(members.iter().filter_map(MemberStatus::reply))
+        {
+            self.members.replica.fatal.raise(fatal);
+        }
         // A node without a data directory leaves the membership when it stops. It may come back
         // with the old program, so the upgrade waits for it as for any other member.
         let wanted = self.options.named.max(self.options.founders).max(VOTERS_USUAL);
@@ -77,13 +80,6 @@ impl Reporter {
         let all: Vec<_> = members.iter().chain(&absent).collect();
         let step = UpgradeStep::next(self.members.replica.reader.state_version(), &all);
         *self.upgrade.lock() = step.filter(|_| self.members.is_member());
-    }
-
-    /// The next step, for `status`. A replica that has not caught up shows none, because its state
-    /// version may be older than that of its cluster.
-    pub(super) fn upgrade_note(&self) -> Option<String> {
-        let step = self.upgrade_step().filter(|_| self.readiness.has_begun());
-        step.map(|step| step.note())
     }
 
     /// The next thing to do for an upgrade, by what the members said last.
@@ -102,22 +98,51 @@ impl Reporter {
         Some(Unavailable::too_new(&step))
     }
 
+    /// The state version to which the cluster goes by itself now, by what `members` say.
+    pub(crate) fn due_version(&self, members: &[MemberStatus]) -> Option<u8> {
+        let versions = members.iter().map(MemberStatus::state_version);
+        due_version(self.members.replica.reader.state_version(), self.founded_with(), versions)
+    }
+
     /// Why a node whose program reads state version `theirs` cannot join, if that is so.
     pub(crate) fn too_old(&self, theirs: u32) -> Option<String> {
-        let (ours, theirs) = (self.members.replica.reader.state_version(), version_from(theirs));
-        (theirs < ours).then(|| {
+        let now = self.members.replica.reader.state_version();
+        let needed = own_goal(now, self.founded_with());
+        let advice = if theirs < STATE_VERSION_BASE.into() {
+            WAY_FORWARD
+        } else {
+            "install the version of the other nodes"
+        };
+        (theirs < needed.into()).then(|| {
             format!(
-                "its program is too old, because the upgrade of the cluster is finished (state \
-                 version {ours}, and the program reads {theirs}): install the version of the other \
-                 nodes"
+                "its program is too old, because it reads state version {theirs}, and the cluster \
+                 needs {needed}: {advice}"
             )
         })
     }
+
+    /// The state version that all founders could read; 0 if that is not known.
+    fn founded_with(&self) -> u8 {
+        let view = self.members.replica.view();
+        view.members().map(|(_, member)| member.founded_with).max().unwrap_or_default()
+    }
 }
 
-/// A state version from the wire. The first release does not send it.
-fn version_from(said: u32) -> u8 {
-    u8::try_from(said).unwrap_or(u8::MAX).max(STATE_VERSION_FIRST)
+/// The state version that a cluster reaches without an operator.
+fn own_goal(now: u8, founded_with: u8) -> u8 {
+    if now < STATE_VERSION_BASE { founded_with.max(STATE_VERSION_BASE) } else { now }
+}
+
+/// `versions` has what each member reads, or `None` if it is silent. A silent member reads at least
+/// what the founders did, because no older node was admitted.
+fn due_version(
+    now: u8,
+    founded_with: u8,
+    versions: impl Iterator<Item = Option<u8>>,
+) -> Option<u8> {
+    let read_by_all = versions.map(|version| version.unwrap_or(founded_with)).min()?;
+    let version = read_by_all.min(own_goal(now, founded_with));
+    (now < version && STATE_VERSION_BASE <= version).then_some(version)
 }
 
 /// The size of a cluster whose options do not tell it.
@@ -130,6 +155,25 @@ mod tests {
 
     use super::*;
     use crate::members::heard::Heard;
+
+    #[test]
+    fn only_a_new_cluster_goes_beyond_the_base_by_itself() {
+        let cases = [
+            ("unfinished", 9, 0, [Some(11); 3], Some(10)),
+            ("stuck since its founding", 3, 0, [Some(11), Some(10), Some(10)], Some(10)),
+            ("beside an old node", 8, 0, [Some(11), Some(11), Some(9)], None),
+            ("beside a node that may be old", 9, 0, [Some(11), Some(11), None], None),
+            ("finished", 10, 0, [Some(11); 3], None),
+            ("new", 3, 11, [Some(11); 3], Some(11)),
+            ("new, without its founder", 3, 11, [None, Some(11), Some(11)], Some(11)),
+            ("new, and rolled back", 3, 11, [Some(10), Some(11), Some(11)], Some(10)),
+            ("new, and upgraded", 3, 10, [Some(11); 3], Some(10)),
+            ("raised once", 10, 11, [Some(11); 3], None),
+        ];
+        for (name, now, founded_with, versions, want) in cases {
+            assert_eq!(due_version(now, founded_with, versions.into_iter()), want, "case: {name}");
+        }
+    }
 
     #[test]
     fn an_upgrade_ends_with_the_word_of_the_operator() {
@@ -147,13 +191,14 @@ mod tests {
         let install = |names: &str| Some(UpgradeStep::Install(names.to_owned()));
         let start = |names: &str| Some(UpgradeStep::Start(names.to_owned()));
         let cases = [
-            ("all old", 3, [Some(0), Some(0), Some(3)], None),
-            ("all old, one down", 3, [Some(0), None, Some(3)], None),
-            ("one new", 3, [Some(4), Some(0), Some(3)], install("n2, n3")),
-            ("one new, one down", 3, [Some(4), None, Some(3)], install("n3")),
-            ("one down", 3, [Some(4), None, Some(4)], start("n2")),
-            ("all new", 3, [Some(4), Some(5), Some(4)], Some(UpgradeStep::Finish(4))),
-            ("finished", 4, [Some(4); 3], None),
+            ("all old", 10, [Some(10); 3], None),
+            ("all old, one down", 10, [Some(10), None, Some(10)], None),
+            ("one new", 10, [Some(11), Some(10), Some(10)], install("n2, n3")),
+            ("one new, one down", 10, [Some(11), None, Some(10)], install("n3")),
+            ("one down", 10, [Some(11), None, Some(11)], start("n2")),
+            ("all new", 10, [Some(11), Some(12), Some(11)], Some(UpgradeStep::Finish(11))),
+            ("finished", 11, [Some(11); 3], None),
+            ("one before the base", 8, [Some(10), Some(9), Some(10)], install("n2")),
         ];
         for (name, now, versions, want) in cases {
             let members: Vec<_> =

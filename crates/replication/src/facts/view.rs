@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::status::Reporter;
+use crate::facts::NodeFacts;
 
 /// One replica's state. Indices count from 1; 0 means that there is no entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub struct View {
     pub committed: u64,
     /// The index of the last applied entry.
     pub applied: u64,
+    /// The state version in use.
+    pub state_version: u8,
     /// Index and digest of the state after each of the last entries applied, oldest first.
     pub digests: Vec<(u64, u64)>,
     /// The voters of the last membership in the replica's log.
@@ -41,7 +43,7 @@ pub struct View {
     pub is_short_of_space: bool,
 }
 
-impl Reporter {
+impl NodeFacts {
     /// This replica's view of the cluster.
     pub(crate) fn view(&self) -> View {
         let replica = &self.members.replica;
@@ -55,6 +57,7 @@ impl Reporter {
             last_index: view.last_index(),
             committed: view.commit_index(),
             applied: replica.applied.index(),
+            state_version: replica.reader.state_version(),
             digests: replica.applied.digests(),
             voters: view.voters(),
             voter_sets: view.voter_sets().to_vec(),

@@ -98,7 +98,7 @@ impl Members {
         let stale = earlier.iter().map(|(old, _)| *old).filter(|old| !voters.contains(old));
         let stale = stale.filter(|_| !Canary::OlderLearnerStays.is_planted()).collect();
         let succeeds = view.members().map(|(_, member)| member.succeeds).max().unwrap_or_default();
-        let member = Member { cluster, succeeds, ..member };
+        let member = Member { cluster, succeeds, founded_with: 0, ..member };
         let name = member.name.clone();
         let change = Change::Admit { id, member, stale };
         let changed = self.replica.change_members(view.membership_id(), change).await;

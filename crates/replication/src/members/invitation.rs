@@ -28,6 +28,8 @@ pub(crate) struct JoinState {
     missed_by: Mutex<Option<(String, Instant)>>,
     /// The cluster that a caller's map of the keys has at this address, and when the call came.
     expected_as: Mutex<Option<(HolderId, Instant)>>,
+    /// Why the last call of a node with another protocol was refused, and when it came.
+    foreign_call: Mutex<Option<(String, Instant)>>,
     /// Replicas reached at the addresses that the operator gave.
     met: Mutex<BTreeSet<ReplicaId>>,
     /// Whether the options let this node form a cluster without any other.
@@ -95,6 +97,17 @@ impl JoinState {
              nodes of the other one without their data directories.",
             JUST_BEGUN.as_secs() / 60
         ))
+    }
+
+    /// Notes that a node has called whose protocol this one does not speak.
+    pub(crate) fn note_foreign_call(&self, why: String) {
+        *self.foreign_call.lock() = Some((why, Instant::now()));
+    }
+
+    /// Why such a call was refused, if one has come lately. Its cluster may miss this node, so a new
+    /// cluster here would report false misses.
+    pub(super) fn foreign_call(&self) -> Option<String> {
+        self.foreign_call.lock().clone().filter(|(_, at)| at.elapsed() < MISSED_FOR).map(|it| it.0)
     }
 
     /// Notes that a caller's map of the keys has the cluster `holder` at this node's address.

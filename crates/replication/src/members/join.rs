@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use canary::Canary;
+use engine::STATE_VERSION;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
@@ -64,6 +65,8 @@ struct FoundPeer {
     lists_me: bool,
     /// The other node's cluster has admitted this replica, and removed it again.
     gave_me_up: bool,
+    /// The newest state version that the other node reads; 0 if it does not say.
+    state_version: u8,
 }
 
 impl FoundPeer {
@@ -119,7 +122,7 @@ impl Members {
     /// Resolves once this replica is a member of a cluster. Returns whether this replica formed it.
     pub(crate) async fn enter_cluster(&self, formation: &Formation) -> Result<bool, Fatal> {
         let (mut promised, mut leaderless, mut has_formed) = (None, None, false);
-        let mut founder = Founder::default();
+        let (mut founder, mut checked) = (Founder::default(), BTreeSet::new());
         let listens_until = Instant::now() + self.listening_time(formation);
         let note_risk = |lists_me| {
             self.waiting.needs_nobody.fetch_or(formation.needs_nobody(lists_me), Ordering::Relaxed)
@@ -142,6 +145,11 @@ impl Members {
             self.waiting.is_named.store(round.names_me, Ordering::Relaxed);
             note_risk(round.lists_me && (formation.expect.is_some() || round.shared.is_none()));
             round.others.iter().try_for_each(FoundPeer::check_welcome)?;
+            if round.others.iter().any(|it| it.state_version == 0 && checked.insert(it.id)) {
+                let addresses: Vec<_> = round.others.iter().map(|it| &*it.member.peer).collect();
+                checked.extend(round.others.iter().map(|it| it.id));
+                self.check_programs_at(&addresses).await?;
+            }
             if let Some(host) = joinable_member(self.identity().cluster(), &round.others)? {
                 let has_leader = self.join(host).await?;
                 leaderless = (!has_leader).then(|| leaderless.unwrap_or_else(Instant::now));
@@ -296,6 +304,7 @@ impl Members {
             member,
             lists_me: reply.lists_you,
             gave_me_up: reply.gave_you_up,
+            state_version: reply.state_version.try_into().unwrap_or(u8::MAX),
         })
     }
 
@@ -393,6 +402,10 @@ impl Members {
             );
             return Ok(false);
         }
+        if let Some(why) = self.waiting.foreign_call() {
+            self.waiting.explain(format!("for a node that calls, and may miss this one: {why}"));
+            return Ok(false);
+        }
         if let Err(why) = may_form(formation, round) {
             self.waiting.explain([&[why][..], &round.causes].concat().join("; "));
             return Ok(false);
@@ -410,7 +423,10 @@ impl Members {
         let cluster = id;
         let mut members = BTreeMap::from([(id, me)]);
         members.extend(found.iter().map(|found| (found.id, found.member.clone())));
-        members.values_mut().for_each(|member| member.cluster = cluster);
+        let founded_with = found.iter().map(|it| it.state_version).fold(STATE_VERSION, u8::min);
+        for member in members.values_mut() {
+            (member.cluster, member.founded_with) = (cluster, founded_with);
+        }
         if !self.identity().enter(cluster) {
             return Ok(false);
         }
@@ -564,6 +580,7 @@ mod tests {
             member: Member::default(),
             lists_me: c == '+',
             gave_me_up: false,
+            state_version: 0,
         });
         let silent = who.chars().filter(|c| *c == '?').map(|_| "n9:1".to_owned());
         Round { others: others.collect(), lists_me, silent: silent.collect(), ..Round::default() }
@@ -573,7 +590,7 @@ mod tests {
     fn a_machine_with_two_addresses_is_one() {
         let peer = |id, peer: &str| {
             let member = Member { peer: peer.to_owned(), ..Member::default() };
-            FoundPeer { id, member, lists_me: false, gave_me_up: false }
+            FoundPeer { id, member, lists_me: false, gave_me_up: false, state_version: 0 }
         };
         let cases = [
             ("both answer", vec![("a", peer(1, "x:1")), ("b", peer(1, "x:1"))], false, 0),

@@ -29,10 +29,10 @@ use tokio::time::timeout;
 use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
 
+use crate::facts::NodeFacts;
+use crate::facts::Options;
 use crate::members::Members;
 use crate::service::cluster::explain::ask_members;
-use crate::status::Reporter;
-use crate::status::own::Options;
 
 /// The replicated cache for client connections; each has a clone.
 pub struct Client {
@@ -48,7 +48,7 @@ pub struct Client {
 pub(super) struct Parts {
     pub(super) barrier: Arc<Barrier>,
     pub(super) lead: Lead,
-    pub(super) reporter: Arc<Reporter>,
+    pub(super) facts: Arc<NodeFacts>,
     pub(super) writer: Arc<Writer>,
     evictions: Evictions,
 }
@@ -65,13 +65,13 @@ impl Client {
         let parts = Arc::new(Parts {
             barrier: Arc::default(),
             lead: Lead::new(Arc::clone(replica), options.of_clients.as_slice().into()),
-            reporter: Arc::new(Reporter::new(Arc::clone(members), options)),
+            facts: Arc::new(NodeFacts::new(Arc::clone(members), options)),
             writer: Arc::new(writer),
             evictions: Evictions::default(),
         });
         let home = Some(Arc::clone(&parts) as _);
         let router = Router::new(home, Vec::new(), Arc::default(), replica.timing.budget);
-        parts.reporter.watch_routes(&router);
+        parts.facts.watch_routes(&router);
         Self::of(parts, Writes::new(router))
     }
 
@@ -119,7 +119,7 @@ impl Target for Parts {
     }
 
     fn takes(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
-        self.reporter.refuse(command).map_or(Ok(true), Err)
+        self.facts.refuse(command).map_or(Ok(true), Err)
     }
 
     fn ready(&self, lane: Option<Lane>, _version: u8) -> BoxFuture<'_, Result<(), Unavailable>> {
@@ -162,7 +162,7 @@ impl Target for Parts {
     }
 
     fn explain<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Vec<NodeAnswer>> {
-        ask_members(&self.reporter, self, key).boxed()
+        ask_members(&self.facts, self, key).boxed()
     }
 
     fn outage(&self) -> Option<Unavailable> {
@@ -261,7 +261,7 @@ impl Backend for Client {
     }
 
     fn memory_limit_max(&self) -> u64 {
-        self.parts.reporter.options.settings.memory_limit
+        self.parts.facts.options.settings.memory_limit
     }
 
     fn list(&self, scope: Scope) -> Listing {
@@ -269,6 +269,6 @@ impl Backend for Client {
     }
 
     fn cluster_stats(&self, stat: &mut dyn FnMut(&str, &dyn Display)) {
-        self.parts.reporter.cluster_stats(stat);
+        self.parts.facts.cluster_stats(stat);
     }
 }

@@ -11,9 +11,9 @@ use transport::peer::member::Member;
 use transport::peer::tls::PeerTls;
 use transport::timing::Timing;
 
+use crate::facts::Options;
 use crate::members::VoterRules;
 use crate::recover::image::RecoveryImage;
-use crate::status::own::Options;
 
 /// How others reach this node, each as `host:port`.
 #[derive(Debug, Clone)]

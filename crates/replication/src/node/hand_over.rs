@@ -19,10 +19,10 @@ use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep};
 use transport::peer::member::ReplicaId;
 
+use crate::facts::NodeFacts;
 use crate::members::Members;
 use crate::node::Node;
 use crate::node::outlook::{Outlook, PATIENCE, Wait, is_leaving, staying};
-use crate::status::Reporter;
 
 /// The furthest that any copy has come, so that one which starts over shows no progress.
 #[derive(Debug, Default)]
@@ -78,13 +78,13 @@ impl Node {
     /// a learner to become a voter, and calls `on_progress` whenever a copy has advanced.
     pub async fn hand_over(&self, on_progress: impl Fn() + Send + Sync + 'static) {
         self.announce_stop();
-        let reporter = Arc::clone(self.reporter());
+        let facts = Arc::clone(self.facts());
         let wait = async move {
-            let members = &reporter.members;
+            let members = &facts.members;
             if !members.replica.view().voters().contains(&members.identity().id) {
                 members.withdraw_standby().await;
             } else if members.leaves() {
-                await_successor(&reporter, on_progress).await;
+                await_successor(&facts, on_progress).await;
             }
         };
         tokio::select! {
@@ -105,7 +105,7 @@ impl Node {
     /// Waits until each agent has asked for the members since `time`. An agent asks only every few
     /// seconds, and may know no other address. This node answers even after it has left.
     pub async fn await_agents(&self, time: Instant) {
-        let unaware = || self.reporter().agents.without_call_since(time);
+        let unaware = || self.facts().agents.without_call_since(time);
         if let Some(agent) = unaware() {
             tracing::info!(agent, "waiting until all agents know the new voters");
         }
@@ -115,8 +115,8 @@ impl Node {
     }
 }
 
-async fn await_successor(reporter: &Reporter, on_progress: impl Fn()) {
-    let (members, hurries) = (&reporter.members, Canary::LastCopiesGiveUp.is_planted());
+async fn await_successor(facts: &NodeFacts, on_progress: impl Fn()) {
+    let (members, hurries) = (&facts.members, Canary::LastCopiesGiveUp.is_planted());
     let mut until = Instant::now() + PATIENCE;
     let mut successors = Successors::default();
     let mut waits = || {
@@ -133,7 +133,7 @@ async fn await_successor(reporter: &Reporter, on_progress: impl Fn()) {
     };
     for round in 0_u64.. {
         // The records of the roll call are enough to keep waiting, but not to go.
-        reporter.ask_members().await;
+        facts.ask_members().await;
         if !waits() {
             return;
         }

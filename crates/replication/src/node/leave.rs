@@ -36,13 +36,13 @@ impl Node {
         members.stops.note_request();
         let _announced = members.stops.announce(id);
         let going = if members.identity().on_disk { Going::Stops } else { Going::StopsForGood };
-        let reporter = Arc::clone(self.reporter());
+        let facts = Arc::clone(self.facts());
         let check = async move {
-            reporter.ask_self();
-            if is_strict && has_last_copy(&reporter.members) {
+            facts.ask_self();
+            if is_strict && has_last_copy(&facts.members) {
                 return Err(last_copy());
             }
-            reporter.members.check_stop(id, going).await
+            facts.members.check_stop(id, going).await
         };
         let limit = members.replica.timing.stop_check();
         let begun = Instant::now();

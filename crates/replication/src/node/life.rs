@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use canary::Canary;
-use engine::STATE_VERSION;
+use engine::STATE_VERSION_BASE;
 use tokio::sync::watch;
 use transport::env::fatal::Fatal;
 use transport::peer::leader::Leader;
 
+use crate::duties::raise::raise_if_due;
+use crate::facts::NodeFacts;
 use crate::members::join::Formation;
 use crate::node::Node;
 use crate::node::client::Parts;
-use crate::status::Reporter;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NodeState {
@@ -22,8 +23,8 @@ pub(super) enum NodeState {
 
 /// Brings the replica into the cluster, reports when it serves, and notices when raft dies.
 pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::Sender<NodeState>) {
-    let reporter = node.reporter();
-    let members = &reporter.members;
+    let facts = node.facts();
+    let members = &facts.members;
     let begun = async {
         let is_new = tokio::select! {
             biased;
@@ -40,16 +41,17 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
             Box::pin(node.map_keeper().confirm_place()).await;
         };
         // A silent member holds the calls up until their timeout, so they begin first.
-        tokio::join!(caught_up, reporter.ask_members());
+        tokio::join!(caught_up, facts.ask_members());
         // Serving begins only with a vote, because only then may the next node be stopped.
         if !Canary::ServesWithoutVote.is_planted() {
             members.has_vote().await;
         }
-        if is_new && members.replica.reader.state_version() < STATE_VERSION {
-            // A new cluster has no old version to go back to. Otherwise the operator is asked.
-            let _ = node.finish_upgrade().await;
+        // The first clients of a new cluster get all commands. The roll call retries.
+        if members.replica.reader.state_version() < STATE_VERSION_BASE {
+            let answers = facts.ask_members().await;
+            raise_if_due(facts, &node.client.parts.writer, &answers).await;
         }
-        wait_for_map(reporter).await;
+        wait_for_map(facts).await;
         Ok::<(), Fatal>(())
     };
     let broken = async {
@@ -71,7 +73,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
     };
     match begun {
         Ok(()) => {
-            reporter.readiness.set_serving(true);
+            facts.readiness.set_serving(true);
             let _ = state.send(NodeState::Serving);
             node.storage.forget_predecessors();
         }
@@ -82,7 +84,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
     }
     let fatal = broken.await;
     if fatal == Fatal::Removed {
-        reporter.readiness.set_serving(false);
+        facts.readiness.set_serving(false);
         members.replica.retire();
     }
     let _ = state.send(NodeState::Dead(fatal));
@@ -90,11 +92,10 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
 
 /// Waits until a read barrier has passed; a leader also until the cluster has its limits.
 async fn catch_up(node: &Node) {
-    let Parts { barrier, reporter, .. } = &*node.client.parts;
+    let Parts { barrier, facts, .. } = &*node.client.parts;
     let is_settled = async || {
-        reporter.members.replica.leader.current() != Leader::Me
-            || reporter.members.replica.reader.settings()
-                == reporter.agreed(&reporter.ask_members().await)
+        facts.members.replica.leader.current() != Leader::Me
+            || facts.members.replica.reader.settings() == facts.agreed(&facts.ask_members().await)
     };
     while barrier.pass().await.is_err() || !is_settled().await {
         tokio::time::sleep(CATCH_UP_EVERY).await;
@@ -102,16 +103,16 @@ async fn catch_up(node: &Node) {
 }
 
 /// Waits while `Readiness::awaits_map` holds.
-async fn wait_for_map(reporter: &Reporter) {
-    let members = &reporter.members;
-    while reporter.readiness.awaits_map() {
+async fn wait_for_map(facts: &NodeFacts) {
+    let members = &facts.members;
+    while facts.readiness.awaits_map() {
         if members.waiting.replaces_holder(members.identity().cluster()) {
             members.waiting.explain(
                 "for the shard map: other shards or agents miss a shard at this peer \
                  address, and send the map when a node runs at each of that shard's addresses"
                     .to_owned(),
             );
-        } else if reporter.options.waits_for_map {
+        } else if facts.options.waits_for_map {
             let why = "for the shard map (--wait-for-map): raftcached grow adds this cluster";
             members.waiting.explain(why.to_owned());
         }

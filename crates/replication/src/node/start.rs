@@ -262,7 +262,7 @@ async fn recall_cluster(members: &Members, storage: &Storage, join: &[String]) {
 ///
 /// The tasks are boxed: tokio's code for them is compiled once then, and not for each.
 fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
-    let Parts { barrier, lead, reporter, writer, .. } = &*node.client.parts;
+    let Parts { barrier, lead, facts, writer, .. } = &*node.client.parts;
     let (members, forward) = (&node.members, node.forward());
     let Replica { channels, timing, applied, leader, .. } = &*members.replica;
     let (identity, copy) = (Arc::clone(&channels.identity), Arc::clone(applied));
@@ -291,7 +291,8 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     tasks.spawn(tick::tick(replica(), Arc::clone(writer)).boxed());
     tasks.spawn(report_uses(Arc::clone(writer)).boxed());
     let looks = Looks::default();
-    let roll_call = RollCall::new(Arc::clone(reporter), Arc::clone(writer), config.join.clone());
+    let (join, log) = (config.join.clone(), node.status_log());
+    let roll_call = RollCall::new(Arc::clone(facts), Arc::clone(writer), join, log);
     tasks.spawn(roll_call.run(looks.clone()).boxed());
     tasks.spawn(Duties { members: Arc::clone(members), looks: looks.clone() }.run().boxed());
     if config.detects_slow_nodes {
@@ -323,10 +324,10 @@ fn spawn_peers(
 
 impl Node {
     fn gate(&self) -> Gate {
-        let (members, Parts { barrier, lead, reporter, .. }) = (&self.members, &*self.client.parts);
+        let (members, Parts { barrier, lead, facts, .. }) = (&self.members, &*self.client.parts);
         let cluster = ClusterService {
             members: Arc::clone(members),
-            reporter: Arc::clone(reporter),
+            facts: Arc::clone(facts),
             lead: lead.clone(),
             barrier: Arc::clone(barrier),
             home: Arc::clone(&self.client.parts) as _,

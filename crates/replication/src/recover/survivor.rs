@@ -7,10 +7,10 @@ use consensus::raft::quorum::majority;
 use serde::{Deserialize, Serialize};
 use transport::env::world::Offload;
 
+use crate::facts::NodeFacts;
 use crate::members::error::MemberError;
 use crate::members::heard::MemberStatus;
 use crate::recover::image;
-use crate::status::Reporter;
 
 /// The state that one node holds of a cluster that has lost its majority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl fmt::Display for LiveNode {
 /// # Errors
 ///
 /// [`MemberError::Refused`] while a majority of the voters answers, or on a node without a cluster.
-pub(crate) async fn survivor(here: &Reporter) -> Result<Survivor, MemberError> {
+pub(crate) async fn survivor(here: &NodeFacts) -> Result<Survivor, MemberError> {
     let (members, identity) = (here.ask_members().await, here.members.identity());
     let name = identity.me().name;
     let voters = members.iter().filter(|member| member.voter);
@@ -99,7 +99,7 @@ pub(crate) async fn survivor(here: &Reporter) -> Result<Survivor, MemberError> {
 
 /// Refuses while a live voter of the old cluster is not in `discard`, because the operator may not
 /// know that it is alive.
-async fn may_begin(here: &Reporter, discard: &[String]) -> Result<(), MemberError> {
+async fn may_begin(here: &NodeFacts, discard: &[String]) -> Result<(), MemberError> {
     let living = survivor(here).await?.living;
     let names: Vec<_> = living.iter().map(|living| living.name.as_str()).collect();
     if names.iter().all(|name| discard.iter().any(|other| other == name)) {
@@ -120,7 +120,7 @@ async fn may_begin(here: &Reporter, discard: &[String]) -> Result<(), MemberErro
 /// [`MemberError::Refused`] as in [`survivor`], while another node of the cluster lives that is not
 /// in `discard`, or if the file cannot be written.
 pub(crate) async fn save(
-    here: &Reporter,
+    here: &NodeFacts,
     offload: &Offload,
     file: File,
     discard: &[String],

@@ -1,7 +1,7 @@
 //! Carries out an operator's request: writes the plan of a move into the map.
 
 use client::link::survey::Survey;
-use engine::{Holder, HolderId, JoinAs, KeyMap, MapCommand, STATE_VERSION_OF_RESERVES};
+use engine::{Holder, HolderId, JoinAs, KeyMap, MapCommand};
 use tokio::time::Instant;
 
 use super::keeper::MapKeeper;
@@ -123,12 +123,12 @@ impl MapKeeper {
     /// pending, and the former clusters. Later flushes reach it because it is on `map`.
     async fn pass_on(&self, map: &KeyMap, new: &Survey) -> Option<()> {
         let author =
-            Survey::of(self.reporter.outside(), &map.holder(map.author())?.peers).await.ok()?;
+            Survey::of(self.facts.outside(), &map.holder(map.author())?.peers).await.ok()?;
         let (after_ms, mut holders) = (author.leader.flush_in_ms, Vec::new());
         let former = author.share.map(|share| share.former).unwrap_or_default();
         Holder::encode_list(&former, &mut holders);
-        let remembers = new.has_version(STATE_VERSION_OF_RESERVES)
-            && former != new.share.as_ref().map(|it| it.former.clone()).unwrap_or_default();
+        let remembers =
+            former != new.share.as_ref().map(|it| it.former.clone()).unwrap_or_default();
         let commands = [
             (after_ms != 0).then_some(MapCommand::Flush { version: map.version, after_ms }),
             remembers.then_some(MapCommand::Remember { holders: &holders }),

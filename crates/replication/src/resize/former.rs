@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::link::survey::Survey;
-use engine::{Holder, JoinAs, MapCommand, STATE_VERSION_OF_RESERVES, Share};
+use engine::{Holder, JoinAs, MapCommand, Share};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -49,7 +49,7 @@ impl MapKeeper {
     /// Returns the reply of the leader. The call itself makes an empty node wait for the map, and
     /// tells one with a past where to ask for it.
     async fn call_former(&self, holder: &Holder) -> Option<pb::StatusReply> {
-        let channels = self.reporter.outside();
+        let channels = self.facts.outside();
         let request = pb::StatusRequest {
             expected_holder: holder.id,
             moved_to: self.home.peers(),
@@ -71,8 +71,8 @@ impl MapKeeper {
 
     /// Gives the map to the cluster of `leader`, if that is empty or has old addresses.
     async fn give_map(&self, leader: pb::StatusReply) -> Option<()> {
-        let channels = self.reporter.outside();
-        let map = self.reporter.newest_map(&*self.home.share()?);
+        let channels = self.facts.outside();
+        let map = self.facts.newest_map(&*self.home.share()?);
         let share = Share::decode(&leader.share);
         // A cluster that passes requests on may have missed that all others have new addresses.
         let is_behind = |known: &Share| {
@@ -82,7 +82,7 @@ impl MapKeeper {
         };
         share.as_ref().map_or(leader.items == 0, is_behind).then_some(())?;
         let found = Survey::of(channels, &[leader.member?.peer]).await.ok()?;
-        found.reads(&map).then_some(())?;
+        found.is_current().then_some(())?;
         if share.is_some() {
             return found
                 .confirms(&self.dialer(), MapCommand::Adopt { map: &map.encode() })
@@ -118,9 +118,7 @@ impl MapKeeper {
         }
         situation.check_replies(&[]).map_err(Refused)?;
         let mut steps = Vec::new();
-        for cluster in
-            situation.clusters.values().filter(|it| it.has_version(STATE_VERSION_OF_RESERVES))
-        {
+        for cluster in situation.clusters.values().filter(|it| it.is_current()) {
             let former = cluster.share.iter().flat_map(|share| share.former.iter().cloned());
             let (gone, kept): (Vec<_>, Vec<_>) = former.partition(|it| it.is_at(addresses));
             steps.extend(
@@ -146,9 +144,9 @@ impl MapKeeper {
     /// they may be slow, or have new addresses from which they call this one. That wait is limited
     /// to half a budget, so that their outage does not become this one's.
     pub(crate) async fn confirm_place(&self) {
-        let waiting = &self.reporter.members.waiting;
-        let listens_until = Instant::now() + self.reporter.outside().timing.budget / 2;
-        while self.reporter.may_be_written_off.load(Ordering::Acquire)
+        let waiting = &self.facts.members.waiting;
+        let listens_until = Instant::now() + self.facts.outside().timing.budget / 2;
+        while self.facts.may_be_written_off.load(Ordering::Acquire)
             && let Some(share) = self.home.share()
             && let Err(why) = self.check_place(&share, listens_until).await
         {
@@ -156,7 +154,7 @@ impl MapKeeper {
             sleep(CALL_EVERY).await;
         }
         waiting.explain(String::new());
-        self.reporter.may_be_written_off.store(false, Ordering::Release);
+        self.facts.may_be_written_off.store(false, Ordering::Release);
     }
 
     /// The error continues the word "waiting".
@@ -164,10 +162,10 @@ impl MapKeeper {
         if share.map.holder(share.id).is_none() {
             return Ok(());
         }
-        let channels = self.reporter.outside();
+        let channels = self.facts.outside();
         let others =
             share.map.holders.iter().filter(|it| it.id != share.id).flat_map(|it| &it.peers);
-        let told = self.reporter.calling_shard.lock().clone();
+        let told = self.facts.calling_shard.lock().clone();
         let others: BTreeSet<_> = others.chain(&told).collect();
         let ask = |peer| channels.status_at(peer, None, Default::default(), channels.timing.call());
         let replies =
@@ -177,7 +175,7 @@ impl MapKeeper {
         if maps.is_empty() && 1 < share.map.holders.len() && Instant::now() < listens_until {
             return Err("for another shard to confirm the shard map".to_owned());
         }
-        let known = Some(self.reporter.newest_map(share)).filter(|it| it.whole == share.map.whole);
+        let known = Some(self.facts.newest_map(share)).filter(|it| it.whole == share.map.whole);
         let maps = maps.into_iter().chain(known);
         let Some(newest) = maps.max_by_key(|map| map.version) else { return Ok(()) };
         let Some(holder) = newest.holder(share.id) else {
@@ -198,7 +196,7 @@ impl MapKeeper {
         if holder.is_at(peers) {
             return Ok(());
         }
-        match Survey::of(self.reporter.outside(), &holder.peers).await {
+        match Survey::of(self.facts.outside(), &holder.peers).await {
             Ok(other) if other.holder_id() == holder.id && other.peers() != peers => Err(format!(
                 "the shard at {} has replaced the one at {}, whose items are stale: start that \
                  one's nodes with empty data directories",

@@ -23,13 +23,13 @@ use transport::env::world::Offload;
 use transport::peer::leader::Leader;
 
 use super::mover::Mover;
-use crate::status::Reporter;
+use crate::facts::NodeFacts;
 
 /// A node, with the ways to its own cluster and to the others.
 pub(crate) struct MapKeeper {
     pub(crate) home: Arc<dyn Target>,
     pub(crate) router: Arc<Router>,
-    pub(crate) reporter: Arc<Reporter>,
+    pub(crate) facts: Arc<NodeFacts>,
 }
 
 impl MapKeeper {
@@ -60,7 +60,7 @@ impl MapKeeper {
     }
 
     pub(super) fn replica(&self) -> &Replica {
-        &self.reporter.members.replica
+        &self.facts.members.replica
     }
 
     pub(super) fn dialer(&self) -> Dialer {
@@ -72,7 +72,7 @@ impl MapKeeper {
             let mut leader = self.replica().leader.fresh();
             let leads = leader.current() == Leader::Me;
             tokio::select! {
-                () = leader.changed() => self.reporter.set_move_obstacle(None),
+                () = leader.changed() => self.facts.set_move_obstacle(None),
                 () = self.advance_map(), if leads => {}
                 () = self.spread_map(), if leads => {}
                 () = self.watch_former().boxed(), if leads => {}
@@ -109,7 +109,7 @@ impl MapKeeper {
     /// Has the author write this cluster's new addresses into the map. As the author, also takes a
     /// cluster off the map that has left. True if this cluster's map was changed.
     async fn update_holders(&self, share: &Share, routes: &Routes) -> bool {
-        let known = self.reporter.newest_map(share);
+        let known = self.facts.newest_map(share);
         let (mut map, peers) = (known.successor(), self.home.peers());
         if known.author() == share.id && known.receiver().is_none() {
             map.holders.retain(|holder| !holder.leaves);

@@ -11,13 +11,13 @@ use std::time::Duration;
 use canary::Canary;
 use client::route::target::Target;
 use engine::{
-    CasUnique, ClosedSlice, Command, LANES, MapCommand, MapVersion, MoveLimits, Outcome, Share,
-    Slice,
+    CasUnique, ClosedSlice, Command, LANES, MapCommand, MapVersion, MoveLimits, Outcome,
+    STATE_VERSION_BASE, Share, Slice,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::keeper::MapKeeper;
-use crate::status::keys::RECEIVER_IS_FULL;
+use crate::facts::shards::RECEIVER_IS_FULL;
 
 /// The size and the pace of slices. Nothing here has to survive a change of the leader.
 pub(super) struct Mover {
@@ -39,6 +39,7 @@ enum Obstacle {
     /// A flush or another change came between.
     Interrupted,
     Silent,
+    Old,
     Slow,
     Full,
 }
@@ -94,11 +95,12 @@ impl Mover {
         let obstacle = moved.err().and_then(|obstacle| match obstacle {
             Obstacle::Interrupted => None,
             Obstacle::Silent => Some("the receiving shard does not respond"),
+            Obstacle::Old => Some("the giving or the receiving shard has an unfinished upgrade"),
             Obstacle::Slow => Some("the receiving shard is slow: trying a smaller slice"),
             Obstacle::Full if is_lifted => None,
             Obstacle::Full => Some(RECEIVER_IS_FULL),
         });
-        keeper.reporter.set_move_obstacle(obstacle);
+        keeper.facts.set_move_obstacle(obstacle);
         match moved {
             Ok(()) => sleep_until(self.due).await,
             Err(Obstacle::Full) if !is_lifted => sleep(FULL_PAUSE).await,
@@ -140,12 +142,16 @@ impl Mover {
         {
             return Err(Obstacle::Silent);
         }
+        if keeper.home.state_version().min(receiver.state_version()) < STATE_VERSION_BASE {
+            receiver.refresh();
+            return Err(Obstacle::Old);
+        }
         let end = map.end_of_slice(self.lanes);
         let closed = keeper.home.execute(MapCommand::Close { version, end }).await;
         let Ok(Outcome::Stored(CasUnique(attempt))) = closed else {
             return Err(Obstacle::Interrupted);
         };
-        let items = keeper.replica().reader.closed_slice(attempt, receiver.state_version());
+        let items = keeper.replica().reader.closed_slice(attempt);
         let items = items.ok_or(Obstacle::Interrupted)?;
         let expect = MapCommand::Expect { version, slice: Slice { attempt, end } };
         // Requests that wait for the slice have time left when it is opened again, even if their

@@ -1,12 +1,12 @@
 //! Plans a move as an operator has asked.
 
-use engine::{ALL_PPM, HolderId, KeyMap, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES};
+use engine::{ALL_PPM, HolderId, KeyMap};
 
 use super::preconditions::{check_newcomer, holder};
 use super::request::{Resize, ResizeAction, ResizePlan};
 use super::situation::Situation;
-use crate::status::keys::{mebibytes, part_of, percent};
-use crate::status::risks;
+use crate::facts::risks;
+use crate::words::{mebibytes, part_of, percent};
 
 impl Situation {
     /// The cluster that joins or leaves: the last one that the request names.
@@ -42,7 +42,7 @@ impl Situation {
         if self.is_done(request, party)? {
             return Ok(map);
         }
-        self.check_version(STATE_VERSION_OF_MAPS, "move keys")?;
+        self.check_version("move keys")?;
         for cluster in self.clusters.values().filter(|_| self.needs_all_nodes(request)) {
             cluster.check_whole().map_err(|why| format!("all nodes must be up, but {why}"))?;
         }
@@ -75,7 +75,7 @@ impl Situation {
         let leaves = |id| map.holder(id).is_some_and(|holder| holder.leaves);
         let is_same = match party {
             _ if request.action == ResizeAction::Cancel => {
-                self.check_version(STATE_VERSION_OF_RESERVES, "cancel a move")?;
+                self.check_version("cancel a move")?;
                 map.cancel();
                 return self.check_room(&map).map(|()| map);
             }

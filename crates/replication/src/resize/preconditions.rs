@@ -5,7 +5,7 @@ use client::link::survey::Survey;
 use engine::{Holder, KeyMap};
 
 use super::keeper::MEMBERS_MIN;
-use crate::status::options::disagreement;
+use crate::facts::limits::disagreement;
 
 /// Checks that the addresses of one `--cluster` leave no doubt about which cluster is meant.
 pub(super) fn check_one_cluster(named: &Survey) -> Result<(), String> {

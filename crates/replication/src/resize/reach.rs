@@ -10,8 +10,8 @@ use transport::pb;
 use super::begin::interrupted;
 use super::keeper::MapKeeper;
 use crate::members::error::MemberError;
-use crate::status::AgentStatus;
-use crate::status::overall::some_of;
+use crate::words::some_of;
+use client::agent::report::AgentStatus;
 
 impl MapKeeper {
     /// Waits until every node has `map`. Any node may be the survivor that its cluster is recovered
@@ -24,8 +24,7 @@ impl MapKeeper {
                 && shares.all(|share| share.is_some_and(|it| map.version <= it.map.version))
         };
         for holder in &map.holders {
-            while !Survey::of(self.reporter.outside(), &holder.peers).await.is_ok_and(is_supported)
-            {
+            while !Survey::of(self.facts.outside(), &holder.peers).await.is_ok_and(is_supported) {
                 if until < Instant::now() {
                     return Err(interrupted());
                 }
@@ -67,7 +66,7 @@ impl MapKeeper {
         for holder in &map.holders {
             let others = map.holders.iter().filter(|it| (it.id == new.id) != (holder.id == new.id));
             let wanted: Vec<_> = others.map(|other| other.peers.join(",")).collect();
-            let found = Survey::of(self.reporter.outside(), &holder.peers).await;
+            let found = Survey::of(self.facts.outside(), &holder.peers).await;
             let nodes = found.iter().flat_map(Survey::nodes);
             let nodes = nodes.filter(|node| wanted.iter().any(|it| !node.reached.contains(it)));
             names.extend(nodes.filter_map(|it| Some(format!("node {}", it.member.as_ref()?.peer))));
@@ -88,7 +87,7 @@ impl MapKeeper {
 
     /// The agents that call a cluster's leader.
     async fn agents_of(&self, holder: &Holder) -> Option<Vec<AgentStatus>> {
-        let channels = self.reporter.outside();
+        let channels = self.facts.outside();
         let leader = Survey::of(channels, &holder.peers).await.ok()?.leader.member?.peer;
         let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
         let reply = first_reply(channels, &[leader], request, channels.timing.call()).await?;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use client::route::router::Routes;
 use client::route::target::Target;
-use engine::{Holder, HolderId, KeyMap, MapCommand, STATE_VERSION_OF_RESERVES, Share};
+use engine::{Holder, HolderId, KeyMap, MapCommand, STATE_VERSION_BASE, Share};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use transport::peer::member::Member;
@@ -75,9 +75,7 @@ impl MapKeeper {
     async fn recall_former(&self, clusters: &[Arc<dyn Target>]) {
         let shares = clusters.iter().filter_map(|cluster| cluster.share());
         let known = shares.max_by_key(|it| it.former.len()).filter(|it| !it.former.is_empty());
-        if let Some(known) =
-            known.filter(|_| STATE_VERSION_OF_RESERVES <= self.home.state_version())
-        {
+        if let Some(known) = known.filter(|_| STATE_VERSION_BASE <= self.home.state_version()) {
             let holders = &mut Vec::new();
             Holder::encode_list(&known.former, holders);
             self.home.confirms(MapCommand::Remember { holders }).await;

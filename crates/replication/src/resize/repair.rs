@@ -11,7 +11,7 @@ use super::preconditions::holder;
 use super::request::{Resize, ResizePlan};
 use super::situation::Situation;
 use crate::members::error::MemberError::{self, Refused};
-use crate::status::keys::{part_of, percent};
+use crate::words::{part_of, percent};
 
 impl MapKeeper {
     pub(super) async fn write_off(
@@ -88,7 +88,7 @@ impl MapKeeper {
 
     /// Has the `nodes` look for a cluster at the addresses of `moved`.
     pub(super) async fn tell_addresses(&self, moved: &Holder, nodes: Vec<String>) {
-        let channels = self.reporter.outside();
+        let channels = self.facts.outside();
         let (moved_holder, moved_to) = (moved.id, moved.peers.clone());
         let request = pb::StatusRequest { moved_holder, moved_to, ..Default::default() };
         let limit = channels.timing.call();

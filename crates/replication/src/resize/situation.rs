@@ -81,7 +81,7 @@ impl MapKeeper {
                 silent.retain(|id, _| map.holder(*id).is_some());
                 return Ok(situation);
             }
-            let addresses: Vec<_> = next.iter().map(|it| self.reporter.addresses_of(it)).collect();
+            let addresses: Vec<_> = next.iter().map(|it| self.facts.addresses_of(it)).collect();
             let found = join_all(addresses.iter().map(|peers| Survey::of(channels, peers))).await;
             for (holder, found) in next.into_iter().zip(found) {
                 match found {
@@ -110,9 +110,7 @@ impl Situation {
     pub(super) fn has_party_started(&self) -> bool {
         let party = self.named.last().and_then(|id| self.clusters.get(id.as_ref().ok()?));
         party.is_some_and(|party| {
-            let leader = &party.leader;
-            party.check_whole().is_ok()
-                && (leader.serving || leader.state_version <= leader.state_in_use)
+            party.check_whole().is_ok() && (party.leader.serving || party.is_current())
         })
     }
 
@@ -136,14 +134,14 @@ impl Situation {
         ))
     }
 
-    /// Checks that all clusters that reply may write this state version, which they need to `task`.
-    pub(super) fn check_version(&self, version: u8, task: &str) -> Result<(), String> {
-        self.clusters.values().find(|it| !it.has_version(version)).map_or(Ok(()), |old| {
+    /// Checks that all clusters that reply have the state version that they need to `task`.
+    pub(super) fn check_version(&self, task: &str) -> Result<(), String> {
+        self.clusters.values().find(|it| !it.is_current()).map_or(Ok(()), |old| {
             let wait =
                 if old.leader.serving { "" } else { "try again if it has just started, or else " };
             Err(format!(
-                "the shard at {} cannot {task} yet: {wait}upgrade its nodes, and then run \
-                 raftcached member finish-upgrade there",
+                "the shard at {} cannot {task} yet: {wait}upgrade its nodes, and start \
+                 those that are down",
                 old.peers().join(",")
             ))
         })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::link::survey::Survey;
-use engine::{HolderId, KeyMap, MoveLimits, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES};
+use engine::{HolderId, KeyMap, MoveLimits, STATE_VERSION_BASE};
 use transport::pb;
 
 use super::preconditions::{check_one_cluster, holder};
@@ -26,7 +26,7 @@ fn survey(cluster: HolderId, bytes: u64, change: Change) -> Survey {
         leader: 1,
         members: members.to_vec(),
         serving: true,
-        state_in_use: STATE_VERSION_OF_RESERVES.into(),
+        state_in_use: STATE_VERSION_BASE.into(),
         memory_limit: 100 << 20,
         bytes,
         ..Default::default()
@@ -93,7 +93,7 @@ fn a_new_shard_is_empty_whole_and_current() {
         (|it| it[0].items = 7, "has 7 items"),
         (|it| it[0].members.truncate(2), "tolerates no failure"),
         (|it| it[2].serving = false, "s2-2:21211 does not serve clients yet"),
-        (|it| it[0].state_in_use = u32::from(STATE_VERSION_OF_MAPS) - 1, "cannot move keys yet"),
+        (|it| it[0].state_in_use = u32::from(STATE_VERSION_BASE) - 1, "cannot move keys yet"),
         (|it| it[0].part.get_or_insert_default().whole = 9, "shares the keys with other shards"),
     ];
     for (change, want) in cases {
@@ -112,7 +112,7 @@ fn a_new_shard_has_started_once_its_nodes_are_up_and_its_version_is_raised() {
         }
     }
     fn not_raised(nodes: &mut [pb::StatusReply; 3]) {
-        (nodes[0].state_version, nodes[0].state_in_use) = (STATE_VERSION_OF_RESERVES.into(), 3);
+        nodes[0].state_in_use = 3;
     }
     let just_formed: Change = |it| {
         waits_for_map(it);

@@ -19,13 +19,13 @@ use transport::peer::refusals::RefusalKind;
 use transport::peer::stream::Caller;
 use transport::peer::version::Versions;
 
+use crate::facts::NodeFacts;
 use crate::members::Members;
 use crate::members::admit::NotAdmitted;
 use crate::members::change::{ChangeProgress, change_from};
 use crate::members::error::MemberError;
 use crate::members::invitation::Invitation;
 use crate::members::join::unreachable;
-use crate::status::Reporter;
 
 mod agents;
 pub(crate) mod explain;
@@ -37,7 +37,7 @@ mod status;
 #[derive(Clone)]
 pub(crate) struct ClusterService {
     pub(crate) members: Arc<Members>,
-    pub(crate) reporter: Arc<Reporter>,
+    pub(crate) facts: Arc<NodeFacts>,
     pub(crate) lead: Lead,
     pub(crate) barrier: Arc<Barrier>,
     /// This node's own cluster.
@@ -131,6 +131,7 @@ impl ClusterService {
             knows_you,
             version_min: Versions::OURS.min,
             version_max: Versions::OURS.max,
+            state_version: engine::STATE_VERSION.into(),
             lists_you: self.members.waiting.has_met(asking),
             only_joins: identity.only_joins,
             had_more,
@@ -185,7 +186,7 @@ impl ClusterService {
         }
         let admitted = match self.members.note_new_addresses(request.id, &member).await {
             Ok(()) if self.members.replica.leader.current() == Leader::Me && !is_member => {
-                match self.reporter.too_old(request.state_version) {
+                match self.facts.too_old(request.state_version) {
                     Some(why) => Err(NotAdmitted::Never(why)),
                     None => self.members.admit(request.id, member, request.is_named).await,
                 }

@@ -143,6 +143,9 @@ impl Gate {
     ) -> Result<(), Status> {
         let called_by =
             self.check(path, headers, extensions.get(), to).map_err(|(kind, status)| {
+                if kind == RefusalKind::Version && path == pb::HELLO.path {
+                    self.members.waiting.note_foreign_call(status.message().to_owned());
+                }
                 // The cluster calls a joining node before that node has learned the members.
                 if self.members.identity().cluster() != 0 || kind != RefusalKind::Envelope {
                     let (refusals, why) =

@@ -6,33 +6,35 @@ use consensus::raft::quorum::spare_voters;
 use transport::pb;
 use transport::peer::member::{Member, ReplicaId};
 
+use crate::facts::risks;
+use crate::facts::upgrade::UpgradeStep;
 use crate::members::Members;
 use crate::members::fitness::Fitness;
 use crate::members::heard::{Heard, MemberStatus, sort_by_name};
 use crate::status::options::differences;
-use crate::status::overall::some_of;
 use crate::status::reserves::{eviction_advice, eviction_note};
-use crate::status::verdict::{Facts, Severity, names, verdict};
+use crate::status::verdict::{Here, Severity, names, verdict};
 use crate::status::{
     ClientFigures, ClusterStatus, Downtime, NodeStatus, ReplicaStatus, Reporter, SessionStatus,
-    ShardStatus, Slowness,
+    ShardStatus, Slowness, priorities,
 };
-use crate::status::{priorities, risks};
+use crate::words::some_of;
 
-impl Reporter {
+impl Reporter<'_> {
     /// The cluster as this node sees it, with a summary of the other clusters of the map. The
     /// sessions are this node's own, so that its counters do not jump when the leader changes.
     pub(crate) async fn gather(&self) -> ClusterStatus {
         let (mut status, keys) = tokio::join!(self.gather_own(), Box::pin(self.gather_keys(false)));
         keys.into_iter().for_each(|keys| status.add_keys(keys));
-        ClusterStatus { sessions: self.own_sessions(), ..status }
+        ClusterStatus { sessions: self.0.own_sessions(), ..status }
     }
 
     /// As [`Reporter::gather`], with the nodes of all clusters, and the agents.
     pub(crate) async fn gather_all(&self) -> ClusterStatus {
-        let others = Box::pin(async { tokio::join!(self.gather_keys(true), self.gather_agents()) });
+        let others =
+            Box::pin(async { tokio::join!(self.gather_keys(true), self.0.gather_agents()) });
         let (mut status, (keys, agents)) = tokio::join!(self.gather_own(), others);
-        status.add_agents(agents, self.agents.requests_of_nodes());
+        status.add_agents(agents, self.0.agents.requests_of_nodes());
         keys.into_iter().for_each(|keys| status.add_keys(keys));
         status.notes.extend(status.missed_nodes());
         status.compare_endpoints();
@@ -41,8 +43,8 @@ impl Reporter {
 
     /// This node's cluster alone.
     pub(crate) async fn gather_own(&self) -> ClusterStatus {
-        let mut answers = self.ask_with_links().await;
-        answers.extend(self.absent(&answers, self.options.named));
+        let mut answers = self.0.ask_with_links().await;
+        answers.extend(self.0.absent(&answers, self.0.options.named));
         sort_by_name(&mut answers);
         let mut notes = self.unreachable(&answers);
         let status = self.summarize(&answers);
@@ -51,11 +53,11 @@ impl Reporter {
         notes.extend(priorities::note(&answers));
         notes.extend(status.shards.iter().filter_map(|shard| shard.priority_note.clone()));
         notes.extend(storage_note(&answers));
-        notes.extend(differences(self.members.replica.reader.settings(), &answers));
+        notes.extend(differences(self.0.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
-        let replica = &self.members.replica;
+        let replica = &self.0.members.replica;
         let (reader, now) = (&replica.reader, replica.clock.now());
-        let (of_leader, own) = (SessionStatus::of_leader(&answers), self.own_sessions());
+        let (of_leader, own) = (SessionStatus::of_leader(&answers), self.0.own_sessions());
         // A leader that has loaded a snapshot since a loss does not know of it.
         notes.extend(of_leader.iter().chain(&own).find_map(SessionStatus::note));
         let sessions = of_leader.or(own);
@@ -63,41 +65,34 @@ impl Reporter {
         let has_lost = sessions.as_ref().is_some_and(SessionStatus::has_recent_eviction);
         let advice = eviction_advice(!reserves.is_empty(), has_lost);
         notes.extend(eviction_note(reader.stats().unreserved_evictions, now, advice));
-        notes.extend(self.upgrade_note());
+        // Until a replica has caught up, its state version may be older than that of its cluster.
+        notes.extend(
+            self.0.upgrade_step().filter(|_| self.0.readiness.has_begun()).map(upgrade_note),
+        );
         let said = || answers.iter().filter_map(MemberStatus::reply);
         notes.extend(risks::of_forming(said()).filter(|_| 1 < answers.len()));
         let is_shard = replica.reader.share().is_some_and(|share| 1 < share.map.holders.len());
         notes.extend(risks::of_forgetting(said()).filter(|_| is_shard));
-        let standbys = self.members.standbys.waiting(&replica.view());
+        let standbys = self.0.members.standbys.waiting(&replica.view());
         if !standbys.is_empty() {
             let standbys = some_of(&standbys);
             notes.push(format!("Waiting for a free vote, and serving as agents: {standbys}."));
         }
-        notes.extend(self.members.waiting.missed());
-        if self.members.is_member() && !self.members.waiting.reason().is_empty() {
-            notes.push(format!("This node is waiting {}.", self.members.waiting.reason()));
+        notes.extend(self.0.members.waiting.missed());
+        if self.0.members.is_member() && !self.0.members.waiting.reason().is_empty() {
+            notes.push(format!("This node is waiting {}.", self.0.members.waiting.reason()));
         }
         ClusterStatus { notes, reserves, sessions, ..status }
     }
 
     /// The verdict about `answers`. The notes are the faults of voters that it does not name.
-    pub(crate) fn summarize(&self, answers: &[MemberStatus]) -> ClusterStatus {
-        summarize(answers, &self.members)
-    }
-
-    /// The members that have left and are expected back, if fewer than `wanted` nodes vote.
-    pub(super) fn absent(&self, members: &[MemberStatus], wanted: usize) -> Vec<MemberStatus> {
-        if wanted <= members.iter().filter(|member| member.voter).count() {
-            return Vec::new();
-        }
-        let absent = self.members.absent.list(&self.members.replica.view()).into_iter();
-        let said = || Heard::unreachable(String::new(), true);
-        absent.map(|member| MemberStatus { id: 0, member, voter: false, said: said() }).collect()
+    pub(super) fn summarize(&self, answers: &[MemberStatus]) -> ClusterStatus {
+        summarize(answers, &self.0.members)
     }
 
     /// For the operator: each member that this node cannot reach, with the reason.
     fn unreachable(&self, members: &[MemberStatus]) -> Vec<String> {
-        let me = self.members.identity().me().name;
+        let me = self.0.members.identity().me().name;
         let unreachable = members.iter().filter_map(|member| match &member.said {
             Heard::Unreachable { why, .. } if !why.is_empty() => {
                 let Member { name, peer, .. } = &member.member;
@@ -108,30 +103,6 @@ impl Reporter {
             }
         });
         unreachable.collect()
-    }
-
-    /// Figures that this node knows by itself.
-    pub(crate) fn cluster_stats(&self, each: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
-        let (own, identity) = (self.own(), self.members.identity());
-        let lease = &self.members.replica.leading.lease;
-        each("cluster_id", &identity.cluster());
-        each("node_name", &identity.me().name);
-        each("admin_address", &identity.me().admin);
-        each("replica_id", &identity.id);
-        each("state", &own.state);
-        each("term", &own.term);
-        each("leader_id", &own.leader);
-        each("commit_index", &own.commit);
-        each("applied_index", &own.applied);
-        each("lease_valid", &u8::from(lease.is_valid()));
-        each("read_policy", &if lease.is_used { "lease" } else { "quorum" });
-        let (index, digest) = self.members.replica.applied.digests().pop().unwrap_or_default();
-        each("digest", &format_args!("{digest:016x}"));
-        each("digest_at", &index);
-        each("has_moving_agent", &u8::from(own.has_moving_agent));
-        if let Some(share) = self.members.replica.reader.share() {
-            each("key_share_ppm", &share.map.share_ppm(share.id));
-        }
     }
 }
 
@@ -147,14 +118,14 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
     let spare = leader.and_then(|_| spare_voters(here.replica.view().voter_sets(), is_alive));
     let (quorum, fitness) = (spare.is_some(), Fitness::of(answers, &here.replica.timing));
     let can_lose = if quorum { fitness.can_lose(here.replica.view().voter_sets()) } else { 0 };
-    let facts = Facts {
+    let own = Here {
         id: here.identity().id,
         name: here.identity().me().name,
         is_read_only: here.replica.disk_space.is_closed(),
         waiting: here.waiting.reason(),
         lacks_members: here.identity().cluster() != 0 && here.replica.view().members().count() == 0,
     };
-    let (severity, verdict) = verdict(answers, &facts, quorum.then_some((&fitness, can_lose)));
+    let (severity, verdict) = verdict(answers, &own, quorum.then_some((&fitness, can_lose)));
     let shard = ShardStatus {
         shard: 0,
         term,
@@ -240,6 +211,15 @@ fn node_status(
         options: said.client_options,
         down: downtime(answer, here),
     }
+}
+
+fn upgrade_note(step: UpgradeStep) -> String {
+    let agents =
+        if matches!(step, UpgradeStep::Finish(_)) { " once all agents are upgraded" } else { "" };
+    format!(
+        "The upgrade is not finished: {step}{agents}. Until then, commands that only the new \
+         version has are refused. Once it is finished, no node can go back to the old version."
+    )
 }
 
 /// For the operator: the nodes without a data directory, if others have one.

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use consensus::lead::admission::FORBIDS_FLUSH;
 
-use crate::status::overall::some_of;
 use crate::status::{ClusterStatus, NodeStatus, Severity, TlsStatus};
+use crate::words::some_of;
 
 /// A node or an agent.
 struct Endpoint<'a> {

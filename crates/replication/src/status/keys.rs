@@ -1,21 +1,18 @@
 //! The part of the status about the clusters that share the keys.
 
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 
-use client::link::Dialer;
 use client::link::survey::{Survey, first_reply};
-use client::route::router::{Reach, Router};
-use engine::{ALL_PPM, Holder, HolderId, KeyMap, Share};
+use engine::{ALL_PPM, Holder, HolderId, KeyMap};
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use transport::pb;
-use transport::peer::channels::Channels;
 
-use crate::status::last_seen::LastSeen;
-use crate::status::options::disagreement;
+use crate::facts::limits::disagreement;
+use crate::status::last_seen::add_last_nodes;
 use crate::status::{ClusterStatus, NodeStatus, Reporter};
+use crate::words::{mebibytes, part_of, percent};
 
 /// The map of the keys, and the move that is under way.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,75 +98,14 @@ impl std::fmt::Display for MoveStatus {
     }
 }
 
-/// The facts about moves that only this node knows.
-#[derive(Default)]
-pub(super) struct MoveFacts {
-    /// The reason why this leader cannot give the next slice away.
-    pub(super) obstacle: Mutex<Option<&'static str>>,
-    /// The connections on which the clusters of the map are asked.
-    channels: OnceLock<Channels>,
-    router: OnceLock<Weak<Router>>,
-    last_seen: LastSeen,
-}
-
-impl Reporter {
-    pub(crate) fn set_move_obstacle(&self, obstacle: Option<&'static str>) {
-        let before = std::mem::replace(&mut *self.moves.obstacle.lock(), obstacle);
-        if let Some(obstacle) = obstacle.filter(|_| before != obstacle) {
-            tracing::warn!("the move of keys waits, because {obstacle}");
-        }
-    }
-
-    pub(crate) fn watch_routes(&self, router: &Arc<Router>) {
-        let _ = self.moves.router.set(Arc::downgrade(router));
-    }
-
-    pub(crate) fn router(&self) -> Option<Arc<Router>> {
-        self.moves.router.get()?.upgrade()
-    }
-
-    pub(super) fn reach(&self) -> Reach {
-        self.router().map(|router| router.reach()).unwrap_or_default()
-    }
-
-    /// Whether this replica may hold keys that other clusters have taken over in a write-off.
-    pub(crate) fn is_stale(&self) -> bool {
-        let share = || self.members.replica.reader.share();
-        self.may_be_written_off.load(Ordering::Acquire)
-            || self.router().is_some_and(|router| router.has_left())
-                && share().is_some_and(|share| share.map.share_ppm(share.id) != 0)
-    }
-
-    /// The connections on which this node asks clusters from outside.
-    pub(crate) fn outside(&self) -> &Channels {
-        self.moves
-            .channels
-            .get_or_init(|| Dialer::of_node(&self.members.replica.channels).channels())
-    }
-
-    /// The newest map that this node knows, which its own log may lack.
-    pub(crate) fn newest_map(&self, own: &Share) -> Arc<KeyMap> {
-        let known = self.router().and_then(|router| router.routes().map.clone());
-        known.filter(|map| own.map.version < map.version).unwrap_or_else(|| Arc::clone(&own.map))
-    }
-
-    /// The addresses at which this node finds a cluster, which the map may not have yet.
-    pub(crate) fn addresses_of(&self, holder: &Holder) -> Vec<String> {
-        let routes = self.router().map(|router| router.routes());
-        let target =
-            routes.as_ref().filter(|it| it.map.is_some()).and_then(|it| it.holder(holder.id));
-        let known = target.filter(|target| target.outage().is_none()).map(|target| target.peers());
-        known
-            .filter(|peers| !peers.is_empty() && !holder.is_at(peers))
-            .unwrap_or_else(|| holder.peers.clone())
-    }
-
+impl Reporter<'_> {
     /// Asks all clusters of the map; `None` if there is no map.
     pub(super) async fn gather_keys(&self, with_nodes: bool) -> Option<KeysStatus> {
-        let own = self.members.replica.reader.share()?;
-        let (known, channels) = (self.newest_map(&own), self.outside());
+        let Self(facts) = self;
+        let (own, last) = (facts.members.replica.reader.share()?, &facts.shards.last_statuses);
+        let (known, channels) = (facts.newest_map(&own), facts.outside());
         let ask = async |holder: &Holder| {
-            let addresses = self.addresses_of(holder);
+            let addresses = facts.addresses_of(holder);
             let peers = if with_nodes && holder.id != own.id { &addresses[..] } else { &[] };
             let request = pb::StatusRequest {
                 wants_cluster: true,
@@ -178,7 +114,11 @@ impl Reporter {
             };
             let status = first_reply(channels, peers, request, 2 * channels.timing.call());
             let (found, status) = tokio::join!(Survey::of(channels, &addresses), status);
-            let status = status.and_then(|it| serde_json::from_str(&it.cluster).ok());
+            let status = status.and_then(|reply| {
+                let status = serde_json::from_str(&reply.cluster).ok()?;
+                last.lock().insert(holder.id, (Instant::now(), reply.cluster));
+                Some(status)
+            });
             (found, status.map(|status| ClusterStatus { keys: None, ..status }))
         };
         let asked: Vec<_> = known.holders.iter().map(ask).collect();
@@ -192,7 +132,7 @@ impl Reporter {
             let mut status =
                 HolderStatus { is_own, status, ..holder_status(&map, holder, cluster, &found) };
             if with_nodes && !is_own {
-                self.moves.last_seen.complete(holder.id, &mut status);
+                add_last_nodes(&mut status, last.lock().get(&holder.id));
             }
             if holder.id == map.author() {
                 obstacle = match cluster {
@@ -204,7 +144,7 @@ impl Reporter {
             }
             clusters.extend(map.holder(holder.id).map(|_| status));
         }
-        self.moves.last_seen.keep_only(&map);
+        last.lock().retain(|id, _| map.holder(*id).is_some());
         let bytes_left = part_of(map.planned_bytes, map.left_ppm());
         let is_moving = map.is_moving();
         let moving = is_moving.then(|| MoveStatus {
@@ -265,22 +205,4 @@ fn holder_status(
 /// The name is only shown, so two shards that draw the same one do no harm.
 fn short_name(id: HolderId) -> String {
     format!("{:04x}", (id ^ id >> 16 ^ id >> 32 ^ id >> 48) & 0xffff)
-}
-
-/// The obstacle of a move that does not end unless the operator acts.
-pub(crate) const RECEIVER_IS_FULL: &str = "the receiving shard is full: give it more memory, or \
-                                           repeat the command with --allow-eviction";
-
-/// Returns `ppm` millionths of `all`.
-pub(crate) fn part_of(all: u64, ppm: u64) -> u64 {
-    u64::try_from(u128::from(all) * u128::from(ppm) / u128::from(ALL_PPM)).unwrap_or(all)
-}
-
-/// Formats millionths as a percentage.
-pub fn percent(ppm: u64) -> String {
-    format!("{:.1} %", ppm as f64 * 100.0 / ALL_PPM as f64)
-}
-
-pub(crate) fn mebibytes(bytes: u64) -> String {
-    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }

@@ -2,10 +2,9 @@
 
 use engine::ALL_PPM;
 
-use crate::status::keys::RECEIVER_IS_FULL;
-use crate::status::{
-    AgentStatus, ClusterStatus, HolderStatus, KeysStatus, NodeStatus, Severity, percent,
-};
+use crate::facts::shards::RECEIVER_IS_FULL;
+use crate::status::{AgentStatus, ClusterStatus, HolderStatus, KeysStatus, NodeStatus, Severity};
+use crate::words::{percent, some_of};
 
 impl ClusterStatus {
     /// The other clusters that share the keys and have reported their nodes, with their addresses.
@@ -131,18 +130,6 @@ fn follow_limits(clusters: &[HolderStatus]) -> bool {
         due.abs_diff(cluster.share_ppm.into()) <= due / 10
     })
 }
-
-/// The first of `names`, and the number of the others.
-pub(crate) fn some_of(names: &[String]) -> String {
-    match names.split_at_checked(NAMES_MAX) {
-        Some((first, [_, rest @ ..])) => {
-            format!("{} and {} more", first.join(", "), 1 + rest.len())
-        }
-        Some((_, [])) | None => names.join(", "),
-    }
-}
-
-const NAMES_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {

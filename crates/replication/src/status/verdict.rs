@@ -37,7 +37,7 @@ impl ClusterStatus {
 
 /// What the node that gives the verdict knows by itself.
 #[derive(Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct Here {
     pub(super) id: ReplicaId,
     pub(super) name: String,
     /// Whether the leader refuses writes for lack of space.
@@ -51,7 +51,7 @@ pub(super) struct Facts {
 /// `quorum` has the fitness of the voters and the tolerated failures, if there is a quorum.
 pub(super) fn verdict(
     answers: &[MemberStatus],
-    here: &Facts,
+    here: &Here,
     quorum: Option<(&Fitness, usize)>,
 ) -> (Severity, String) {
     match quorum {
@@ -62,7 +62,7 @@ pub(super) fn verdict(
 
 fn with_quorum(
     answers: &[MemberStatus],
-    here: &Facts,
+    here: &Here,
     fitness: &Fitness,
     can_lose: usize,
 ) -> (Severity, String) {
@@ -100,8 +100,8 @@ fn with_quorum(
     (Severity::Degraded, format!("DEGRADED: {fault}; {tolerance}"))
 }
 
-fn without_quorum(answers: &[MemberStatus], here: &Facts) -> String {
-    let Facts { name: me, waiting, .. } = here;
+fn without_quorum(answers: &[MemberStatus], here: &Here) -> String {
+    let Here { name: me, waiting, .. } = here;
     if !waiting.is_empty() {
         return format!("NO QUORUM: {me} is waiting {waiting}");
     }
@@ -174,7 +174,7 @@ fn without_quorum(answers: &[MemberStatus], here: &Facts) -> String {
 }
 
 /// The command that recovers the cluster from `survivor`.
-fn recover(survivor: &MemberStatus, here: &Facts) -> String {
+fn recover(survivor: &MemberStatus, here: &Here) -> String {
     let Member { name, admin, .. } = &survivor.member;
     let place = if survivor.id != here.id && is_loopback(admin) {
         format!("on the machine of {name}: ")
@@ -227,7 +227,7 @@ mod tests {
                 "NO QUORUM: n2, n3 came back with empty memory",
             ),
         ];
-        let here = Facts { id: 1, name: "n1".to_owned(), ..Facts::default() };
+        let here = Here { id: 1, name: "n1".to_owned(), ..Here::default() };
         for (change, has_quorum, want) in cases {
             let answers = answers(3, *change);
             let fitness = Fitness::of(&answers, &Timing::default());

@@ -26,6 +26,8 @@ pub struct Member {
     pub replaces: String,
     /// The lost cluster from which this member's cluster was recovered; 0 if there is none.
     pub succeeds: u64,
+    /// For a founder of the cluster: the state version that all founders could read. Otherwise 0.
+    pub founded_with: u8,
 }
 
 impl Member {
@@ -60,6 +62,7 @@ impl From<&Member> for pb::Member {
             cluster: from.cluster,
             replaces: from.replaces.clone(),
             succeeds: from.succeeds,
+            founded_with: from.founded_with.into(),
         }
     }
 }
@@ -75,6 +78,7 @@ pub fn member_from(from: Option<pb::Member>) -> Result<Member, InvalidMessage> {
         cluster: from.cluster,
         replaces: from.replaces,
         succeeds: from.succeeds,
+        founded_with: from.founded_with.try_into().unwrap_or(u8::MAX),
     })
 }
 

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::env::fatal::WAY_FORWARD;
+
 /// A range of versions, written `MIN..MAX`, both of them included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Versions {
@@ -58,8 +60,8 @@ pub struct NoCommonVersion {
 }
 
 impl NoCommonVersion {
-    fn advice(&self) -> &'static str {
-        if self.theirs.max < self.ours.min { WAY_FORWARD } else { "" }
+    fn advice(&self) -> String {
+        if self.theirs.max < self.ours.min { format!(": {WAY_FORWARD}") } else { String::new() }
     }
 }
 
@@ -67,12 +69,10 @@ impl NoCommonVersion {
 /// knowing the way forward, so that is added.
 pub(super) fn with_advice(refusal: &str) -> String {
     let is_old = refusal.strip_prefix(NO_COMMON_VERSION).is_some_and(|it| it.starts_with(':'));
-    if is_old { format!("it is older than 0.4{WAY_FORWARD}") } else { refusal.to_owned() }
+    if is_old { format!("it is older than 0.4: {WAY_FORWARD}") } else { refusal.to_owned() }
 }
 
 const NO_COMMON_VERSION: &str = "no common version of the peer protocol";
-const WAY_FORWARD: &str = ": upgrade the older node or agent through 0.5.0, or stop all nodes, \
-                           install the new version, and start them";
 
 #[cfg(test)]
 mod tests {
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(with_advice(&ours), ours);
         let theirs =
             "no common version of the peer protocol: this node supports 1..5, the peer 6..7";
-        assert!(with_advice(theirs).contains("through 0.5.0"));
+        assert!(with_advice(theirs).contains("to 0.5.0 first"));
     }
 
     #[test]

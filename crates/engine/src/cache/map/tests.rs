@@ -60,11 +60,7 @@ impl Cluster {
         let closed = self.run(Command::Map(MapCommand::Close { version, end }));
         let Outcome::Stored(CasUnique(attempt)) = closed else { return None };
         let expect = MapCommand::Expect { version, slice: Slice { attempt, end } };
-        Some(Sent {
-            attempt,
-            expect,
-            items: self.state.reader().closed_slice(attempt, STATE_VERSION)?,
-        })
+        Some(Sent { attempt, expect, items: self.state.reader().closed_slice(attempt)? })
     }
 
     /// Whether any of the commands is executed.

@@ -5,12 +5,12 @@ use futures_util::future::join_all;
 use transport::pb;
 use transport::peer::member::{Member, Peer, ReplicaId};
 
-use super::fleet::{AgentRecord, merge};
-use crate::status::Reporter;
+use super::record::{AgentRecord, merge};
+use crate::facts::NodeFacts;
 
-impl Reporter {
+impl NodeFacts {
     /// The agents that have called any member, and those that tell another shard that they cannot.
-    pub(in crate::status) async fn gather_agents(&self) -> Vec<AgentRecord> {
+    pub(crate) async fn gather_agents(&self) -> Vec<AgentRecord> {
         let replica = &self.members.replica;
         let share = replica.reader.share();
         // Agents call only the clusters of the map.

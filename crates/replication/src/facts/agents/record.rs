@@ -1,10 +1,6 @@
-//! Judges the agents by their records: which call, which have left, and what that means for users.
+//! The record of an agent, as nodes exchange it.
 //!
 //! The newest record of an agent wins, except that a goodbye ends its process for good.
-//!
-//! The alarm compares the total traffic at a silent agent's last call with the present total, so
-//! that traffic which a load balancer has moved elsewhere does not count as vanished. The total
-//! covers all agents, and the direct clients of this shard.
 //!
 //! Records stay outside the log. Nodes adopt each other's records of departed agents, so a rolling
 //! restart loses no alarm, and a missed goodbye raises none.
@@ -12,67 +8,39 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use client::agent::report::AgentStatus;
 use serde::{Deserialize, Serialize};
 
 use super::{GONE_AFTER, key_of};
-use crate::status::overall::some_of;
-use crate::status::{AgentStatus, ClusterStatus};
 
 /// All that a node knows of one agent. Nodes exchange it as JSON.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct AgentRecord {
-    pub(super) status: AgentStatus,
+    pub(crate) status: AgentStatus,
     /// The time since the agent's last call.
-    pub(super) age: Duration,
+    pub(crate) age: Duration,
     /// Its recent requests at that call.
-    pub(super) requests: f64,
+    pub(crate) requests: f64,
     /// The same of all nodes and agents.
-    pub(super) requests_of_all: f64,
+    pub(crate) requests_of_all: f64,
     /// Whether its requests or logins kept failing until that call.
-    pub(super) is_failing: bool,
+    pub(crate) is_failing: bool,
     /// Whether a namesake has begun to call from another address since.
     pub(super) is_replaced: bool,
 }
 
-/// An agent that has stopped calling without a goodbye: it has ended, or is cut off.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SilentAgent {
-    /// The agent's `--name`, or its host name.
-    pub name: String,
-    /// The IP address from which the agent has called.
-    pub address: String,
-    /// The agent's first address for clients.
-    pub client: String,
-    /// The version of the program.
-    pub version: String,
-    /// Seconds since its last call.
-    pub seconds: u64,
-    /// Whether it is a warning: for 15 minutes.
-    #[serde(default)]
-    pub is_warning: bool,
-}
-
-/// The worst trouble of agents. It changes neither the verdict nor an exit status.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AgentTrouble {
-    /// One line, which begins with `WARNING` or `ALARM`.
-    pub text: String,
-    /// Whether most of the traffic has vanished with silent agents.
-    pub is_alarm: bool,
-}
-
 impl AgentRecord {
-    pub(super) fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         self.age < GONE_AFTER && !self.status.has_stopped
     }
 
     /// Whether its silence is explained.
-    pub(super) fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.status.has_stopped || self.is_replaced
     }
 
-    fn is_warning(&self) -> bool {
+    pub(crate) fn is_warning(&self) -> bool {
         self.age < WARNING_FOR
     }
 }
@@ -87,50 +55,6 @@ pub(super) fn merge(mut records: Vec<AgentRecord>) -> Vec<AgentRecord> {
     records.sort_by_key(|it| std::cmp::Reverse(it.age));
     let newest = records.into_iter().map(|it| (key_of(&it.status), it));
     newest.collect::<BTreeMap<_, _>>().into_values().collect()
-}
-
-impl ClusterStatus {
-    /// Sets all fields about agents. `of_nodes` are the recent requests of the nodes' own clients.
-    pub(in crate::status) fn add_agents(&mut self, records: Vec<AgentRecord>, of_nodes: f64) {
-        let (live, mut silent): (Vec<_>, Vec<_>) =
-            records.into_iter().partition(AgentRecord::is_live);
-        silent.retain(|it| !it.has_left());
-        silent.sort_by_key(|it| it.age);
-        self.agent_trouble = trouble(&live, &silent, of_nodes);
-        self.agents = live.into_iter().map(|it| it.status).collect();
-        let shown = |it: AgentRecord| {
-            let (seconds, is_warning) = (it.age.as_secs(), it.is_warning());
-            let AgentStatus { name, address, client, version, .. } = it.status;
-            SilentAgent { name, address, client, version, seconds, is_warning }
-        };
-        self.silent_agents = silent.into_iter().map(shown).collect();
-    }
-}
-
-fn trouble(live: &[AgentRecord], silent: &[AgentRecord], of_nodes: f64) -> Option<AgentTrouble> {
-    let left = of_nodes + live.iter().map(|it| it.requests).sum::<f64>();
-    let mut lost = 0.0;
-    // Looks back from the latest agent, for a time since which half of the traffic has gone.
-    let first = silent.iter().position(|it| {
-        lost += it.requests;
-        let half = it.requests_of_all.max(it.requests) / 2.0;
-        1.0 <= lost && half < lost && left < half
-    });
-    let text = if let Some(first) = first {
-        let names = names(silent.iter().take(first + 1))?;
-        format!("ALARM: most of the traffic has vanished with {names}")
-    } else if let Some(names) = names(live.iter().filter(|it| it.is_failing)) {
-        format!("WARNING: requests or logins fail at {names}")
-    } else {
-        let names = names(silent.iter().filter(|it| it.is_warning()))?;
-        format!("WARNING: no call and no goodbye from {names}")
-    };
-    Some(AgentTrouble { text, is_alarm: first.is_some() })
-}
-
-fn names<'a>(records: impl Iterator<Item = &'a AgentRecord>) -> Option<String> {
-    let names: Vec<_> = records.map(|it| it.status.label()).collect();
-    (!names.is_empty()).then(|| some_of(&names))
 }
 
 /// Machines do get terminated, so a warning must end by itself.

@@ -46,7 +46,7 @@ async fn run(node: &Agents, seconds: u64, direct: u64, calling: &[AgentStatus]) 
 
 /// The first word of the trouble, and the number of silent agents.
 fn judged(nodes: &[&Agents]) -> String {
-    let records = fleet::merge(nodes.iter().flat_map(|node| node.records()).collect());
+    let records = record::merge(nodes.iter().flat_map(|node| node.records()).collect());
     nodes[0].adopt(&records);
     let mut status = crate::status::ClusterStatus::default();
     status.add_agents(records, nodes[0].requests_of_nodes());

@@ -50,7 +50,7 @@ impl ClusterService {
     }
 
     fn serves_reads(&self) -> bool {
-        self.reporter.readiness.is_serving() && !self.reporter.is_stale()
+        self.facts.readiness.is_serving() && !self.facts.is_stale()
     }
 
     /// Reads the first keys of `request`, if it has a [time](Self::read_time).
@@ -68,7 +68,7 @@ impl ClusterService {
         let state = (self.clone(), request.into_inner(), None::<Listing>);
         let replies = stream::unfold(state, async |(service, mut requests, listing)| {
             let request = match requests.next().await? {
-                Ok(request) => service.reporter.readiness.is_serving().then_some(request)?,
+                Ok(request) => service.facts.readiness.is_serving().then_some(request)?,
                 Err(refusal) => return Some((Err(refusal), (service, requests, listing))),
             };
             let (start, end) = (request.skips_first, LANES.saturating_sub(request.skips_last));

@@ -11,17 +11,17 @@ use transport::peer::stream::Caller;
 
 use super::ClusterService;
 use super::status::json;
+use crate::facts::NodeFacts;
 use crate::members::Members;
 use crate::members::senders::Sender;
-use crate::status::Reporter;
-use crate::status::{SESSION_KEYS, gap_text};
+use crate::words::{SESSION_KEYS, gap_text};
 
 impl ClusterService {
     pub(crate) async fn explain(
         &self,
         request: Request<pb::ExplainRequest>,
     ) -> Result<pb::ExplainReply, Status> {
-        let own = explain_here(&self.reporter, &*self.home, &request.into_inner().key).await;
+        let own = explain_here(&self.facts, &*self.home, &request.into_inner().key).await;
         Ok(pb::ExplainReply { explanation: json(&own.map_err(Status::unavailable)?)? })
     }
 
@@ -36,15 +36,15 @@ impl ClusterService {
 
 /// The answers of all members of `home`, which is this node's cluster.
 pub(crate) async fn ask_members(
-    reporter: &Reporter,
+    facts: &NodeFacts,
     home: &dyn Target,
     key: &[u8],
 ) -> Vec<NodeAnswer> {
-    let (channels, view) = (&reporter.members.replica.channels, reporter.members.replica.view());
+    let (channels, view) = (&facts.members.replica.channels, facts.members.replica.view());
     let nodes: Vec<_> = view.members().map(|(id, it)| Peer { id, member: it.clone() }).collect();
     let ask = |node: Peer| async move {
         if node.id == channels.identity.id {
-            (node.member.name, explain_here(reporter, home, key).await.map_err(str::to_owned))
+            (node.member.name, explain_here(facts, home, key).await.map_err(str::to_owned))
         } else {
             ask_about(key, channels, node).await
         }
@@ -54,14 +54,14 @@ pub(crate) async fn ask_members(
 
 /// Follows the rules of a read, because a replica that is behind would name an earlier removal.
 async fn explain_here(
-    reporter: &Reporter,
+    facts: &NodeFacts,
     home: &dyn Target,
     key: &[u8],
 ) -> Result<Explanation, &'static str> {
-    if !reporter.readiness.is_serving() || reporter.is_stale() {
+    if !facts.readiness.is_serving() || facts.is_stale() {
         return Err("it does not serve reads now");
     }
-    let (members, reader) = (&reporter.members, &reporter.members.replica.reader);
+    let (members, reader) = (&facts.members, &facts.members.replica.reader);
     let at = home.fetch(Vec::new()).await.map_err(|error| error.text())?.at;
     let KeyHistory { fate, earlier_loss, horizon, last_flush, reserve } =
         reader.history(key, at).ok_or("the key is moving to another shard: repeat the command")?;

@@ -64,7 +64,7 @@ impl ClusterService {
         request: Requests,
     ) -> Result<(LeadersEnd, Response<ReceiverStream<Reply>>), Status> {
         self.check_member(&request)?;
-        if is_agent(&request) && self.reporter.is_stale() {
+        if is_agent(&request) && self.facts.is_stale() {
             return Err(Status::unavailable("this cluster may have been written off"));
         }
         let CalledBy(id) = CalledBy::of(&request)?;
@@ -107,7 +107,7 @@ impl ClusterService {
         if is_restricted {
             metadata.insert(RESTRICTED, HeaderValue::from_static("1"));
         }
-        let channels = self.reporter.outside();
+        let channels = self.facts.outside();
         let dial = channels.dial_to(&leader.member);
         // This handshake waits among those of the agents, and must not be wasted either.
         let connection =

@@ -11,6 +11,7 @@ use transport::peer::stream::Caller;
 use super::ClusterService;
 use super::purposes::{Check, Purposes, Report, StatusCall};
 use crate::members::proof::AgentsProof;
+use crate::status::Reporter;
 
 impl ClusterService {
     pub(crate) async fn status(
@@ -32,31 +33,31 @@ impl ClusterService {
                     .ok_or_else(refusal);
             }
             if let Some(address) = address.filter(|_| !purposes.is_standby) {
-                self.reporter.agents.note(address, &purposes.agent);
+                self.facts.agents.note(address, &purposes.agent);
             }
         }
         self.note_shards(&purposes);
         let mut reply = self.own_status(&purposes).await;
-        let reporter = &self.reporter;
+        let (agents, reporter) = (&self.facts.agents, Reporter(&self.facts));
         match purposes.report {
             Report::Nothing => {}
             Report::OwnShard => reply.cluster = json(&reporter.gather_own().await)?,
             Report::AllShards => reply.cluster = json(&reporter.gather().await)?,
             Report::AllShardsWithAgents => reply.cluster = json(&reporter.gather_all().await)?,
-            Report::Agents => reply.agents = json(&reporter.agents.list())?,
-            Report::AgentRecords => reply.agent_records = json(&reporter.agents.records())?,
+            Report::Agents => reply.agents = json(&agents.list())?,
+            Report::AgentRecords => reply.agent_records = json(&agents.records())?,
         }
         Ok(reply)
     }
 
     fn note_shards(&self, purposes: &Purposes) {
         if let Some((shard, addresses)) = &purposes.moved_shard
-            && let Some(router) = self.reporter.router()
+            && let Some(router) = self.facts.router()
         {
             router.look_for(*shard, addresses);
         }
         if let Some(addresses) = &purposes.calling_shard {
-            self.reporter.calling_shard.lock().clone_from(addresses);
+            self.facts.calling_shard.lock().clone_from(addresses);
         }
         if let Some(shard) = purposes.expected_shard {
             self.members.waiting.expect_as(shard);
@@ -74,11 +75,8 @@ impl ClusterService {
             Check::BadLinks => self.members.check_own_links().await,
             Check::NewConnections => proof = self.members.prove().await,
         }
-        let mut reply = if purposes.agent.is_empty() {
-            self.reporter.own_for_members()
-        } else {
-            self.reporter.own()
-        };
+        let mut reply =
+            if purposes.agent.is_empty() { self.facts.own_for_members() } else { self.facts.own() };
         proof.add_to(&mut reply);
         if let Some(standby) = &purposes.standby {
             reply.calls_standby_up = self.members.has_vote_for(standby);

@@ -428,9 +428,7 @@ async fn an_agent_reads_and_writes_and_does_nothing_else() {
 /// Method: the same commands with an agent's certificate, and then with a node's.
 #[tokio::test]
 async fn only_a_node_changes_the_map_of_the_keys() {
-    use engine::{
-        Command, Holder, JoinAs, KeyMap, MapCommand, Outcome, STATE_VERSION_OF_MAPS, Settings,
-    };
+    use engine::{Command, Holder, JoinAs, KeyMap, MapCommand, Outcome, Settings};
 
     let ca = TestCa::new();
     let under = Under::start(Some(ca.tls("n1"))).await;
@@ -452,7 +450,7 @@ async fn only_a_node_changes_the_map_of_the_keys() {
     let settings = Command::Configure(Settings::default());
 
     let (channels, address) = (node.channels(), [under.address.to_string()]);
-    let takes_maps = |it: Survey| u32::from(STATE_VERSION_OF_MAPS) <= it.leader.state_in_use;
+    let takes_maps = |it: Survey| it.is_current();
     let upgraded = async { while !Survey::of(&channels, &address).await.is_ok_and(takes_maps) {} };
     tokio::time::timeout(Duration::from_secs(30), upgraded).await.unwrap();
     assert_eq!(send(&agent, Command::FlushAll { after_ms: 0 }).await, Ok(Outcome::Done));
