@@ -117,21 +117,27 @@ impl KeyMap {
     }
 
     /// Plans transfers of the given number of hashes to each receiver, taken from the ends of the
-    /// giver's ranges.
+    /// giver's ranges. No range is split within [`WIDTH_MIN`] of its ends, and the next receiver
+    /// makes up for the difference.
     fn plan(&mut self, giver: HolderId, widths: impl IntoIterator<Item = (HolderId, u128)>) {
         let mut spans: Vec<_> = self.spans_of(giver).collect();
-        for (to, mut wanted) in widths {
+        let (mut due, mut given) = (0, 0);
+        for (to, share) in widths.into_iter().filter(|it| it.1 != 0) {
             let mut transfers = Vec::new();
-            while wanted != 0
-                && let Some((start, last)) = spans.pop()
-            {
-                let taken = wanted.min(width(start, last));
+            due += share;
+            while let Some((start, last)) = spans.last().copied() {
+                let (wanted, whole) = (due.saturating_sub(given), width(start, last));
+                if wanted <= WIDTH_MIN && wanted < whole {
+                    break;
+                }
+                let taken = if whole <= wanted + WIDTH_MIN { whole } else { wanted };
                 let first = last - u64::try_from(taken - 1).unwrap_or_default();
                 transfers.push(Transfer { first, last, to });
+                spans.pop();
                 spans.extend((start < first).then(|| (start, first - 1)));
-                wanted -= taken;
+                given += taken;
             }
-            // Rounding leaves ranges of a few hashes. If one of them moved first, a cancelled
+            // Maps of 0.5.0 have ranges of a few hashes. If one of them moved first, a cancelled
             // `grow` would keep a shard without items.
             transfers.sort_by_key(|it| Reverse(width(it.first, it.last)));
             self.transfers.extend(transfers);
