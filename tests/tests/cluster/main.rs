@@ -95,6 +95,7 @@ mod slow_voter;
 mod soak;
 mod standbys;
 mod standstill;
+mod state_versions;
 mod stops;
 mod stored_data;
 mod stuck_client;

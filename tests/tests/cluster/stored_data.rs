@@ -14,6 +14,8 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Fleet, alone, in_parallel, wait_for};
 
+use crate::state_versions::wait_raised;
+
 /// `RECORD=COMMIT` first adds the archive of that release.
 #[test]
 #[ignore = "run by tests/run"]
@@ -50,8 +52,9 @@ fn open_cluster(dir: &Path) -> Result<()> {
     let (found, recorded) = (digests(&fleet, start)?, fs::read_to_string(dir.join("digests"))?);
     ensure!(found == recorded, "the digests are\n{found}instead of\n{recorded}");
     (0..3).try_for_each(start)?;
-    fleet.wait_equal(&fleet.all(), SOON)?;
+    fleet.wait_equal(&[0, 1, 2], SOON)?;
     (0..3).try_for_each(|node| compare(&fleet, node, dir, true))?;
+    wait_raised(&fleet, 0)?;
     fleet.finish()
 }
 
@@ -69,10 +72,9 @@ fn recover_and_restore(dir: &Path) -> Result<()> {
 }
 
 fn finish_move(dir: &Path) -> Result<()> {
-    let fleet = Fleet::new(2)?;
-    (0..2).try_for_each(|node| fleet.start(node, &options(&fleet.peer(node), dir, node)))?;
+    let fleet = Fleet::new(4)?;
+    let [first, second] = start_shards(&fleet, dir)?;
     let admin = format!("127.0.0.1:{}", fleet.admin_port(0));
-    let (first, second) = (fleet.peer(0), fleet.peer(1));
     let locate = format!("shard locate --admin {admin} --cluster {first} --cluster {second}");
     wait_for("both shards", SOON, || fleet.run(&locate)?.check(0, ""))?;
     let grow = format!("grow --admin {admin} --cluster {second}");
@@ -81,6 +83,14 @@ fn finish_move(dir: &Path) -> Result<()> {
     })?;
     (0..2).try_for_each(|node| compare(&fleet, node, dir, true))?;
     fleet.finish()
+}
+
+/// Starts a shard of one node and one of three, and returns their addresses.
+fn start_shards(fleet: &Fleet, dir: &Path) -> Result<[String; 2]> {
+    let (first, second) = (fleet.peer(0), [1, 2, 3].map(|node| fleet.peer(node)).join(","));
+    fleet.start(0, &options(&first, dir, 0))?;
+    (1..4).try_for_each(|node| fleet.start(node, &options(&second, dir, node)))?;
+    Ok([first, second])
 }
 
 fn options(join: &str, dir: &Path, node: usize) -> String {
@@ -170,12 +180,12 @@ fn now() -> u64 {
 }
 
 /// The archives, oldest first.
-fn archives() -> Result<Vec<PathBuf>> {
+pub(crate) fn archives() -> Result<Vec<PathBuf>> {
     let paths = fs::read_dir(FIXTURES)?.map(|entry| Ok(entry?.path()));
     Ok(Vec::from_iter(paths.collect::<Result<BTreeSet<_>>>()?))
 }
 
-fn tar(options: &str, archive: &Path, dir: &Path) -> Result<()> {
+pub(crate) fn tar(options: &str, archive: &Path, dir: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(options.split(' ')).arg("--gzip").arg("--file").arg(archive).arg(".").current_dir(dir);
     ensure!(tar.status()?.success(), "tar has failed for {archive:?}");

@@ -11,6 +11,7 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 use crate::rolling::replace;
+use crate::state_versions::{lose_the_founder, upgrade_and_roll_back, wait_raised};
 
 /// A log entry with a command that the old version does not know would stop all old nodes.
 ///
@@ -130,21 +131,29 @@ fn a_node_that_waits_for_peers_mentions_no_upgrade() -> Result<()> {
 /// A new cluster has no old version to go back to, and so needs no `finish-upgrade`.
 #[test]
 #[ignore = "run by tests/run"]
-fn a_new_cluster_takes_every_command() -> Result<()> {
-    let _alone = alone();
-    let Some(new) = newer_binary()? else {
+fn a_new_cluster_reaches_the_newest_version_without_its_founder() -> Result<()> {
+    newer_binary()?.map_or(Ok(()), |new| lose_the_founder(&new))
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn an_old_cluster_goes_no_further_than_the_last_release() -> Result<()> {
+    let Some(new) = newer_binary()? else { return Ok(()) };
+    [true, false].into_iter().try_for_each(|has_disks| upgrade_and_roll_back(&new, has_disks))
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_founder_of_the_last_release_keeps_a_new_cluster_at_its_version() -> Result<()> {
+    let (Some(old), Some(new)) = (previous_binary(last_release())?, newer_binary()?) else {
         return Ok(());
     };
-    let cluster = Cluster::start_with(ClusterOptions { binary: Some(new), ..Default::default() })?;
-    // A follower learns a moment later than the leader that the new command is enabled.
-    wait_for("the new command", SOON, || {
-        let mut client = TextClient::connect(cluster.client_port(1))?;
-        client.send(b"gat 0 greeting\r\n")?;
-        let reply = client.line()?;
-        ensure!(reply == "END", "{reply}");
-        Ok(())
-    })?;
-    cluster.finish()
+    let fleet = Fleet::new(3)?;
+    let start = |(node, program)| fleet.start_version(program, node, &fleet.join(3));
+    [&*new, &new, &old].into_iter().enumerate().try_for_each(start)?;
+    wait_raised(&fleet, 2)?;
+    fleet.member(0, "finish-upgrade")?.check(4, "first upgrade n3")?;
+    fleet.finish()
 }
 
 const SOON: Duration = Duration::from_secs(30);

@@ -14,7 +14,8 @@
 //!
 //! # Format of the file, version 3
 //!
-//! Numbers are little-endian. Only the version that wrote a file reads it: it lives for seconds.
+//! Numbers are little-endian. The file holds log entries, and may outlast an upgrade if the node
+//! fails to start, so later releases read it.
 //!
 //! ```text
 //! magic "RCBG", version u16: 3, then frames: tag u8, length u32, crc32 of all else u32, payload

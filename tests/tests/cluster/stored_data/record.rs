@@ -4,7 +4,7 @@
 //!   recovery/     a recovery image with an uncommitted entry, and a backup of the same items
 //!   cluster/      three data directories of a full cache: a snapshot, a log, and unequal tails
 //!   unfinished/   the previous release's `cluster`, after an upgrade that was never finished
-//!   shards/       two shards of one node each, which were killed in the middle of a move
+//!   shards/       two shards, which were killed in the middle of a move
 //! ```
 //!
 //! Each part has its `items`, and a cluster also has its `digests`. Snapshots come from a recovery
@@ -21,7 +21,10 @@ use cluster_tests::{
 };
 use serde_json::Value;
 
-use super::{FIXTURES, KEY_COUNT, SOON, STEP_S, archives, digests, key, list, now, options, tar};
+use super::{
+    FIXTURES, KEY_COUNT, SOON, STEP_S, archives, digests, key, list, now, options, start_shards,
+    tar,
+};
 
 pub(super) fn record(commit: &str) -> Result<()> {
     let binary = previous_binary(commit)?.context("the release is missing")?;
@@ -47,8 +50,8 @@ pub(super) fn record(commit: &str) -> Result<()> {
 /// Later builds call the recorded peer addresses. No service has these ports, and only root can
 /// open them.
 fn fleet(binary: &Path) -> Result<Fleet> {
-    let mut fleet = Fleet::on(&Hosts::Here, binary, 3)?;
-    (0..3).try_for_each(|node| fleet.set_peer(node, &format!("127.0.0.1:{}", 291 + node)))?;
+    let mut fleet = Fleet::on(&Hosts::Here, binary, 4)?;
+    (0..4).try_for_each(|node| fleet.set_peer(node, &format!("127.0.0.1:{}", 291 + node)))?;
     Ok(fleet)
 }
 
@@ -67,7 +70,10 @@ fn cluster(fleet: Fleet, dir: &Path, recovery: &Path) -> Result<()> {
     };
     let edit = |number| {
         let Ok(mut client) = RespClient::connect(redis) else { return anyhow::Ok(()) };
-        client.ask(&format!("HSET {} user alice clicks 1", key(number)))?;
+        match client.ask(&format!("HSET {} user alice clicks 1", key(number))) {
+            Err(error) if error.to_string().contains("UNSUPPORTED") => return Ok(()),
+            reply => reply?,
+        };
         Ok(client.ask(&format!("DECRBY {} 5", key(number + 1))).map(drop)?)
     };
     (0..3).try_for_each(start)?;
@@ -138,11 +144,11 @@ fn crash(fleet: Fleet, dir: &Path, first: u64) -> Result<()> {
 }
 
 fn shards(fleet: Fleet, dir: &Path) -> Result<()> {
-    (0..2).try_for_each(|node| fleet.start(node, &options(&fleet.peer(node), dir, node)))?;
-    (0..2).try_for_each(|node| fleet.wait_ready(node, SOON))?;
+    let [_, new] = start_shards(&fleet, dir)?;
+    (0..4).try_for_each(|node| fleet.wait_ready(node, SOON))?;
     churn(&fleet, 0..800)?;
     fs::write(dir.join("items"), list(&fleet, 0)?)?;
-    let (admin, new) = (fleet.admin_port(0), fleet.peer(1));
+    let admin = fleet.admin_port(0);
     let grow = format!("grow --rate 1 --no-wait --admin 127.0.0.1:{admin} --cluster {new}");
     fleet.run(&grow)?.check(0, "goes on")?;
     wait_for("half of the move", SOON, || {
@@ -150,12 +156,12 @@ fn shards(fleet: Fleet, dir: &Path) -> Result<()> {
         let done = status.pointer("/keys/moving/done_ppm").and_then(Value::as_u64);
         done.filter(|done| (300_000..700_000).contains(done)).context("not half")
     })?;
-    (0..2).try_for_each(|node| fleet.kill(node))?;
+    (0..4).try_for_each(|node| fleet.kill(node))?;
     fleet.finish()
 }
 
 fn lead(fleet: &Fleet) -> Result<()> {
-    fleet.wait_members(&fleet.all(), SOON)?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
     wait_for("n1 to lead", SOON, || fleet.move_leader(0, 0))
 }
 
