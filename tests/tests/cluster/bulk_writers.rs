@@ -1,6 +1,7 @@
 //! Writers are slowed while that speeds a copy up, and not for a follower that is slow by itself.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,17 +14,23 @@ use cluster_tests::{
 use crate::catch_up::status;
 use crate::stops::CALM;
 
-/// Method: a diskless follower of a filled cluster restarts. One agent serves a session and a bulk
-/// writer with four connections.
+/// Method: a diskless follower of a filled cluster restarts. One agent serves a session, a shared
+/// connection, and a bulk writer with `CONNECTIONS` and pipelines of `DEPTH` writes.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_copy_completes_while_a_writer_fills_the_link_of_the_leader() -> Result<()> {
     let _alone = alone();
-    let Some(bed) = start_filled()? else { return Ok(()) };
+    let (connections, depth) = (count("CONNECTIONS", 4, 4), count("DEPTH", 4, 4));
+    let (connections, depth) = (connections.try_into()?, depth.try_into()?);
+    let Some(bed) = start_filled(false)? else { return Ok(()) };
     let (nodes, client) = (&bed.nodes, bed.client(0)?);
     nodes.kill(FOLLOWER)?;
     bed.hosts.set_link(LEADER, Link::with_mbit(100))?;
-    while_flooding(&bed, 4, || while_clicking([client], || rejoin(&bed)))?;
+    let pages = Pages { len: SESSION_LEN, every: PAGE_EVERY };
+    let copy = || while_clicking([client], || pages.during(&bed, || rejoin(&bed)));
+    let waits = while_flooding(&bed, connections, depth, copy)?;
+    println!("beside {connections} connections, shared pages take {waits}");
+    ensure!(waits.percentile(100) < PAGE_TIMEOUT, "pages have timed out");
     bed.hosts.set_link(LEADER, Link::LAN)?;
     nodes.wait_equal(&nodes.all(), SOON)?;
     wait_every(LOOK_EVERY, "the note to go", SOON, || {
@@ -38,11 +45,11 @@ fn a_copy_completes_while_a_writer_fills_the_link_of_the_leader() -> Result<()> 
 #[ignore = "run by tests/run"]
 fn a_copy_completes_after_the_link_of_the_follower_has_recovered() -> Result<()> {
     let _alone = alone();
-    let Some(bed) = start_filled()? else { return Ok(()) };
+    let Some(bed) = start_filled(false)? else { return Ok(()) };
     bed.nodes.kill(FOLLOWER)?;
     bed.hosts.set_link(LEADER, Link::with_mbit(100))?;
     bed.hosts.set_link(FOLLOWER, Link::with_mbit(20))?;
-    while_flooding(&bed, 4, || {
+    while_flooding(&bed, 4, DEPTH, || {
         bed.start_node(FOLLOWER)?;
         wait_every(LOOK_EVERY, "the writers to be released", SOON, || {
             let log = bed.nodes.log(LEADER);
@@ -57,22 +64,36 @@ fn a_copy_completes_after_the_link_of_the_follower_has_recovered() -> Result<()>
     bed.finish()
 }
 
-/// Method: 4 Mbit/s of sessions share one connection. The follower's link has 3 Mbit/s, and breaks
-/// for 6 s.
+/// Method: sessions share one connection of an agent that is 20 ms away. The follower's link has
+/// 3 Mbit/s, and it needs a snapshot, or a long stretch of the log. When the leader names a limit, a
+/// second application begins to write over 20 connections.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_follower_that_falls_behind_costs_no_page() -> Result<()> {
     let _alone = alone();
-    for has_disks in [true, false] {
-        let options = BedOptions { has_disks, server: CALM.to_owned(), ..BedOptions::default() };
-        let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
-        bed.nodes.move_leader(1, LEADER)?;
-        bed.hosts.set_link(FOLLOWER, Link::CUT)?;
-        let (mend_after, total) = (Duration::from_secs(6), count("SECONDS", 60, 30));
-        let waits = share_connection(&bed, Duration::from_secs(total), mend_after, || {
-            bed.hosts.set_link(FOLLOWER, Link::with_mbit(3))
-        })?;
-        println!("disks {has_disks}: pages take {waits}");
+    // The disks, the pages a second, and the bytes that each other connection writes in 100 ms.
+    for (has_disks, rate, other_len) in [(false, 35, 500), (true, 50, 1000), (false, 200, 4000)] {
+        let Some(bed) = start_filled(has_disks)? else { return Ok(()) };
+        bed.nodes.kill(FOLLOWER)?;
+        fill(&bed, 200)?;
+        bed.hosts
+            .set_link(bed.host_of(0), Link { delay: Duration::from_millis(10), ..Link::LAN })?;
+        bed.hosts.set_link(FOLLOWER, Link::with_mbit(3))?;
+        bed.start_node(FOLLOWER)?;
+        let has_judged = || bed.nodes.log(LEADER).contains("is too slow");
+        let wait = |what, is_so: &dyn Fn() -> Result<bool>| {
+            wait_every(LOOK_EVERY, what, SOON, || is_so()?.then_some(()).context("not yet"))
+        };
+        let other = Pages { len: other_len, every: Duration::from_millis(100) };
+        let waits = Pages { len: SESSION_LEN, every: Duration::from_secs(1) / rate }.during(
+            &bed,
+            || {
+                wait("a limit", &|| Ok(has_judged() || says_slowed(&bed)?))?;
+                in_parallel(20, |_| other.during(&bed, || wait("its end", &|| Ok(has_judged()))))
+                    .map(drop)
+            },
+        )?;
+        println!("{rate} pages a second beside writes of {other_len} bytes take {waits}");
         ensure!(waits.percentile(100) < PAGE_TIMEOUT, "pages have timed out");
         let said = status(&bed, 1)?;
         ensure!(said.starts_with("DEGRADED"), "{said}");
@@ -88,11 +109,11 @@ fn a_follower_that_falls_behind_costs_no_page() -> Result<()> {
 #[ignore = "run by tests/run"]
 fn a_follower_that_stays_slow_holds_up_no_writer_and_loses_no_session() -> Result<()> {
     let _alone = alone();
-    let Some(bed) = start_filled()? else { return Ok(()) };
+    let Some(bed) = start_filled(false)? else { return Ok(()) };
     let (nodes, mut client) = (&bed.nodes, bed.client(0)?);
     bed.hosts.set_link(FOLLOWER, Link::with_mbit(50))?;
     let sessions: Vec<_> = (0..200).map(|user| format!("session:{user}")).collect();
-    while_flooding(&bed, 1, || {
+    while_flooding(&bed, 1, DEPTH, || {
         wait_every(LOOK_EVERY, "the writer to outrun the follower", SOON, || {
             let log = nodes.log(LEADER);
             ensure!(log.contains("sending a snapshot") && log.contains("is too slow"), "{log}");
@@ -113,53 +134,70 @@ fn a_follower_that_stays_slow_holds_up_no_writer_and_loses_no_session() -> Resul
     bed.finish()
 }
 
-/// Stores sessions on one connection for `time`, each when it is due, whether or not the earlier
-/// ones are answered. Runs `event` after `event_after`. Returns the time that each has taken.
-fn share_connection(
-    bed: &Bed,
-    time: Duration,
-    event_after: Duration,
-    event: impl FnOnce() -> Result<()>,
-) -> Result<Figures> {
-    let socket = bed.connect(0)?;
-    let [mut requests, mut replies] = [socket.try_clone()?, socket].map(TextClient::from);
-    let (began, mut event) = (Instant::now(), Some(event));
-    let due = || (0..).map(|page| PAGE_EVERY * page).take_while(|due| *due < time);
-    thread::scope(|scope| {
-        let sender = scope.spawn(move || {
-            let mut rng = Rng::new(3);
-            due().zip((0..500).cycle()).try_for_each(|(due, user)| {
-                thread::sleep(due.saturating_sub(began.elapsed()));
-                let head = format!("set session:{user} 0 0 {SESSION_LEN}\r\n").into_bytes();
-                requests.send(&[head, rng.bytes(SESSION_LEN), b"\r\n".to_vec()].concat())
-            })
-        });
-        let mut waits = Figures::default();
-        for due in due() {
-            replies.all_stored(1)?;
-            waits.push(began.elapsed().saturating_sub(due));
-            event.take_if(|_| event_after <= due).map_or(Ok(()), |event| event())?;
-        }
-        sender.join().ok().context("the sender has panicked")??;
-        Ok(waits)
-    })
+/// Users who share one connection.
+#[derive(Clone, Copy)]
+struct Pages {
+    len: usize,
+    every: Duration,
 }
 
-/// Starts a diskless cluster that holds 56 MB; `None` if the test is skipped.
-fn start_filled() -> Result<Option<Bed>> {
-    let options = BedOptions { server: format!("-m 64 {CALM}"), ..BedOptions::default() };
+impl Pages {
+    /// Stores sessions during `work`, each when it is due, whether or not the earlier ones are
+    /// answered. Returns the time that each has taken.
+    fn during(self, bed: &Bed, work: impl FnOnce() -> Result<()>) -> Result<Figures> {
+        let socket = bed.connect(0)?;
+        let [mut requests, mut replies] = [socket.try_clone()?, socket].map(TextClient::from);
+        let ((sent, dues), runs) = (mpsc::channel(), &AtomicBool::new(true));
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                let (mut rng, began) = (Rng::new(3), Instant::now());
+                (0..).take_while(|_| runs.load(Ordering::Relaxed)).try_for_each(|page| {
+                    let due = began + self.every * page;
+                    thread::sleep(due.saturating_duration_since(Instant::now()));
+                    let head = format!("set session:{} 0 0 {}\r\n", page % 500, self.len);
+                    sent.send(due).ok()?;
+                    requests.send(&[head.into(), rng.bytes(self.len), b"\r\n".into()].concat()).ok()
+                })
+            });
+            let reader = scope.spawn(move || {
+                let mut waits = Figures::default();
+                for due in dues {
+                    replies.all_stored(1)?;
+                    waits.push(due.elapsed());
+                }
+                Ok(waits)
+            });
+            let worked = work();
+            runs.store(false, Ordering::Relaxed);
+            worked.and(reader.join().ok().context("the reader has panicked")?)
+        })
+    }
+}
+
+/// Starts a cluster that holds 56 MB; `None` if the test is skipped.
+fn start_filled(has_disks: bool) -> Result<Option<Bed>> {
+    let options = BedOptions { has_disks, server: format!("-m 64 {CALM}"), ..Default::default() };
     let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(None) };
-    let (mut client, mut rng) = (bed.client(0)?, Rng::new(1));
     bed.nodes.move_leader(1, LEADER)?;
-    (0..560).try_for_each(|key| client.set(&format!("page:{key}"), 0, 0, &rng.bytes(VALUE_LEN)))?;
-    Ok(Some(bed))
+    fill(&bed, 560).map(|()| Some(bed))
 }
 
-/// Runs `work` beside a bulk writer with `connections`.
-fn while_flooding<T>(bed: &Bed, connections: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
+fn fill(bed: &Bed, count: usize) -> Result<()> {
+    let (mut client, mut rng) = (bed.client(0)?, Rng::new(1));
+    Ok((0..count)
+        .try_for_each(|key| client.set(&format!("page:{key}"), 0, 0, &rng.bytes(VALUE_LEN)))?)
+}
+
+/// Runs `work` beside a bulk writer with `connections`, and `depth` writes in each pipeline.
+fn while_flooding<T>(
+    bed: &Bed,
+    connections: usize,
+    depth: usize,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
     let runs = AtomicBool::new(true);
     thread::scope(|scope| {
-        let writer = scope.spawn(|| in_parallel(connections, |_| flood(bed, &runs)));
+        let writer = scope.spawn(|| in_parallel(connections, |_| flood(bed, depth, &runs)));
         let worked = work();
         runs.store(false, Ordering::Relaxed);
         writer.join().ok().context("the writer has panicked")?.context("a bulk write").and(worked)
@@ -182,19 +220,16 @@ fn rejoin(bed: &Bed) -> Result<()> {
 }
 
 /// Writes as fast as the replies come.
-fn flood(bed: &Bed, runs: &AtomicBool) -> Result<()> {
-    let (mut client, mut waits, mut rng) = (bed.client(0)?, Figures::default(), Rng::new(2));
+fn flood(bed: &Bed, depth: usize, runs: &AtomicBool) -> Result<()> {
+    let (mut client, mut rng) = (bed.client(0)?, Rng::new(2));
     let mut pipeline = Vec::new();
-    for key in 0..DEPTH {
+    for key in 0..depth {
         pipeline.extend(format!("set page:{key} 0 0 {VALUE_LEN}\r\n").bytes());
         pipeline.extend(rng.bytes(VALUE_LEN).into_iter().chain(*b"\r\n"));
     }
     while runs.load(Ordering::Relaxed) {
-        let began = Instant::now();
-        client.send(&pipeline).and_then(|()| client.all_stored(DEPTH))?;
-        waits.push(began.elapsed());
+        client.send(&pipeline).and_then(|()| client.all_stored(depth))?;
     }
-    println!("bulk writes: {waits}");
     Ok(())
 }
 

@@ -125,7 +125,9 @@ impl Writes {
         self.0.router.with_routes(|routes| {
             let (mut pending, key) = (self.0.pending.lock(), key_of(command));
             pending.allowance.take_if(|allowance| allowance.has_lapsed(since));
-            let is_paced = pending.allowance.is_some_and(|it| it.is_used_up(pending.backlog.len));
+            let (count, backlog_len) = (pending.writes.len(), pending.backlog.len);
+            let is_paced =
+                pending.allowance.as_mut().is_some_and(|it| it.is_used_up(count, backlog_len));
             if is_paced || rewrites && REWRITES_MAX <= pending.rewrite_count {
                 return Err(Full);
             }
@@ -142,8 +144,8 @@ impl Writes {
                 let flush = Arc::clone(&self.0.router).flush(flush, since);
                 (None, Stage::Steps(flush.boxed()))
             } else {
-                let source =
-                    Source { since: Some(since), backlog: Some(pending.backlog), run, chain };
+                let (since, backlog) = (Some(since), Some(pending.backlog));
+                let source = Source { since, backlog, run, chain, is_remote: false };
                 let proposal = routes.propose(command, source, &mut pending)?;
                 pending.backlog.lane = proposal.lane.or(pending.backlog.lane);
                 (Some(proposal.clone()), Stage::FirstTry(proposal))

@@ -170,6 +170,23 @@ mod tests {
         }
     }
 
+    /// Method: the other writers make up for all that the limit takes, or for more.
+    #[test]
+    fn no_other_traffic_keeps_a_useless_limit_in_force() {
+        for growth in [0, 1000, 20_000] {
+            let (mut arrears, mut totals) = (Arrears::default(), Totals::default());
+            let (start, mut limited_ms) = (Instant::now(), 0);
+            for ms in (0..50_000).step_by(10) {
+                let now = start + Duration::from_millis(ms);
+                let limit = arrears.note(totals, Floor::OF_LOG, false, now);
+                limited_ms += if limit.is_some_and(|it| it < 350_000) { 10 } else { 0 };
+                totals.written += 3500 + if limited_ms == 0 { 0 } else { growth };
+                totals.copied += 3750;
+            }
+            assert!((1..=3000).contains(&limited_ms), "{limited_ms} ms with {growth}");
+        }
+    }
+
     /// Method: a narrow link has just been mended, and carries a third until the trial begins.
     #[test]
     fn a_slow_link_that_recovers_is_no_gain() {

@@ -2,7 +2,8 @@
 //!
 //! It does if both compete for the leader's link or CPU: the copy then gains what the writers give
 //! up. It does not if the follower's own link or disk is the limit. No measurement tells these apart
-//! beforehand, so the leader tries. A trial that fails has cost the writers half a second.
+//! beforehand, so the leader tries. A trial that fails ends after [`TIME_MAX`], whatever the traffic
+//! does, and sooner if it has cost the writers half a second.
 
 use std::time::Duration;
 
@@ -62,9 +63,14 @@ impl Trial {
             Self::Running { since: mark, before } => {
                 let (time, Totals { written, copied }) = since(mark);
                 let bytes = |rate: u64, time| rate.saturating_mul(millis(time)) / 1000;
-                let spared = bytes(before.written, time).saturating_sub(written);
+                let unlimited = bytes(before.written, time);
+                let spared = unlimited.saturating_sub(written);
                 let gained = copied.saturating_sub(bytes(before.copied, time));
-                if bytes(before.written, COST_MAX) < spared && gained < spared / SPARED_PER_GAINED {
+                let is_due = TIME_MAX <= time || bytes(before.written, COST_MAX) < spared;
+                if is_due
+                    && (spared < unlimited / WRITTEN_PER_SPARED
+                        || gained < spared / SPARED_PER_GAINED)
+                {
                     tracing::warn!("a follower's own link or disk is too slow for the writes");
                     *self = Self::Failed(now);
                 }
@@ -78,13 +84,17 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The trial is judged once the writers have lost the work of this time. Pages wait about twice as
-/// long, because a pipeline goes on writing while its first replies are delayed.
+/// Most of this time may pass before anybody is slowed, because each connection begins with a burst.
+const TIME_MAX: Duration = Duration::from_secs(3);
+/// The trial is judged sooner if the writers have lost the work of this time.
 const COST_MAX: Duration = Duration::from_millis(500);
 /// A follower may recover, and a trial may err. Each wrong verdict delays a copy for this long,
 /// while a follower that stays slow costs the heaviest writers one trial in each such period.
 const FAILURE_HOLDS: Duration = Duration::from_secs(60);
-/// The share of a competing copy, in percent of the writes, with a margin for TCP's unfairness.
-const FAIR_PERCENT: u64 = 75;
+/// The share of a competing copy, in percent of the writes, with a margin for TCP's unfairness, and
+/// for the writes that had the link to themselves when the copy began.
+const FAIR_PERCENT: u64 = 60;
 /// A shared link passes every byte on, but TCP and the copy's throttle take a moment to use it.
 const SPARED_PER_GAINED: u64 = 4;
+/// A limit that takes less from the writers only delays their replies.
+const WRITTEN_PER_SPARED: u64 = 8;
