@@ -200,12 +200,12 @@ impl Nodes {
     /// pause at worst, and only if all nodes are slow.
     pub(super) fn slowness(&self, node: &Node) -> Duration {
         let has_replied = node.health().is_some_and(|health| health != NodeHealth::Silent);
-        let late = if has_replied { node.took.saturating_sub(LATE_AFTER) } else { Duration::ZERO };
+        let late = if has_replied { node.took.saturating_sub(SLOW_AFTER) } else { Duration::ZERO };
         late.min(self.pauses(node, false).longest)
     }
 
-    /// The additional time that a request waits before a slow node is polled or asked to relay it.
-    /// Under overload, both cost the cluster more than the request does.
+    /// The additional time that a request waits before a slow node is polled. Under overload,
+    /// the poll costs the cluster more than the request does.
     pub(super) fn grace(&self, node: &Node) -> Duration {
         (4 * self.slowness(node)).min(PAUSE_MAX)
     }
@@ -244,11 +244,9 @@ impl Nodes {
         let lost_since = blocked_since.into_iter().chain(unreached_since).min();
         let relay = lost_since.and_then(|since| {
             let follows = |node: &Node| {
-                let grace =
-                    if Some(node.key) == in_use { Duration::ZERO } else { self.grace(node) };
                 node.said.as_ref().is_some_and(|said| {
                     (said.health, said.term) == (NodeHealth::Follows, self.term)
-                        && since + patience + grace <= said.asked_at
+                        && since + patience <= said.asked_at
                 })
             };
             let able = self.replicas().filter(|(node, _)| node.key != leader.key && follows(node));
@@ -260,5 +258,7 @@ impl Nodes {
     }
 }
 
-/// A healthy node answers sooner, even a poll that waits for the next leader.
+/// A healthy node answers sooner, even a distant agent's poll that waits for the next leader.
+const SLOW_AFTER: Duration = Duration::from_millis(300);
+/// A request that has had no progress for this long is a reason to ask the nodes.
 pub(super) const LATE_AFTER: Duration = Duration::from_millis(100);

@@ -6,7 +6,7 @@
 //! more time.
 //!
 //! A node counts as silent when a poll is late: after 300 ms while a request waits, otherwise after
-//! a second, or after three times its last poll if that is longer. The poll goes on, because giving
+//! a second, or after twice its last poll if that is longer. The poll goes on, because giving
 //! it up costs a handshake. It fails after the operation budget, or after
 //! [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call) if it needs a new
 //! connection or some node is overloaded. While all nodes are silent, one follower keeps to the
@@ -154,7 +154,7 @@ impl Lookout {
         let has_hung = timing.call() <= node.took;
         let longest = if is_hurried && has_hung { timing.budget } else { timing.overloaded_call() };
         let least = if is_busy { Duration::ZERO } else { timing.budget / 2 };
-        node.patience = (3 * node.took).clamp(least, longest).max(timing.call());
+        node.patience = (2 * node.took).clamp(least, longest).max(timing.call());
         let if_open = if is_overloaded && !is_hurried { longest } else { timing.budget };
         let limits = [if_open, longest].map(|limit| limit.max(node.patience));
         if node.may_fall_silent() {

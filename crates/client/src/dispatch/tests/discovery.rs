@@ -194,6 +194,17 @@ async fn an_agent_that_misses_the_leader_writes_through_a_follower() {
     assert_eq!(script.batch().at, 1);
 }
 
+/// Method: a poll takes the round trip of 150 ms, and the 100 ms for which a follower holds it.
+#[tokio::test(start_paused = true)]
+async fn a_distant_agent_takes_its_detour_within_the_budget() {
+    let mut script = Script::agent();
+    [2, 3].into_iter().for_each(|id| script.set_state(id, Node::Slow(ms(250))));
+    script.set_state(1, Node::Dropped);
+    let (_set, _lost) = (script.set(), script.batch());
+    script.pass(ms(1500)).await;
+    assert_ne!(script.batch().at, 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_later_failed_probe_does_not_end_a_detour() {
     let mut script = Script::agent();

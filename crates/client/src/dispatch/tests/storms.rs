@@ -123,19 +123,6 @@ async fn a_request_that_is_as_slow_as_the_nodes_causes_no_polls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_follower_is_not_the_first_choice_for_a_detour() {
-    let mut script = Script::agent();
-    script.set_state(1, Node::Dropped);
-    let _set = script.set();
-    script.pass(ms(800)).await;
-    let (now, nodes) = (script.now, &mut script.dispatcher.outside.nodes);
-    let slow = nodes.route(None, ms(300), now).unwrap().1.key;
-    nodes.get(slow).unwrap().took = ms(400);
-    let via = |in_use| nodes.route(in_use, ms(300), now).unwrap().0.via.unwrap().id;
-    assert_eq!([via(None), via(Some(slow))], [3, 2]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_slow_leader_gets_fewer_reports() {
     for (delay, want) in [(40, 19..=21), (400, 4..=5)] {
         let mut script = Script::agent();
