@@ -27,7 +27,10 @@ pub fn inspect(
     at: UnixMillis,
     item_len_max: u64,
 ) -> Option<Vec<u8>> {
-    Draft::new(item, false, steps, at).run(item_len_max).ok()
+    // These steps look at no field, so a hash passes for a string and is not decoded.
+    let is_shallow = steps_of(steps).all(|it| matches!(it, Step::Exists | Step::Ttl | Step::End));
+    let shallow = item.filter(|_| is_shallow).map(|item| Item { flags: 0, ..item.clone() });
+    Draft::new(shallow.as_ref().or(item), false, steps, at).run(item_len_max).ok()
 }
 
 /// The steps of an edit, up to the first malformed one.

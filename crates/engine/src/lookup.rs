@@ -30,6 +30,8 @@ pub struct Wanted {
 impl Wanted {
     /// The longest [`Wanted::steps`] in bytes, for an `HMGET` of some dozen fields.
     pub const STEPS_LEN_MAX: usize = 1024;
+    /// An item up to this size is sent whole, and so is one whose answers are longer.
+    pub const WHOLE_LEN_MAX: usize = 16 * 1024;
 
     /// Asks for the whole item.
     #[inline]

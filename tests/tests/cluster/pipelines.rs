@@ -3,11 +3,12 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Durability, Fleet, Strace, lacks_root, wait_for,
+    Agent, Bed, BedOptions, Cluster, ClusterOptions, Durability, Fleet, Link, RespClient,
+    RespValue, Strace, in_parallel, lacks_root, wait_for,
 };
 
 use crate::full_disks::{NO_SPACE, PATIENT, fill, start};
@@ -32,6 +33,123 @@ fn pairs_of_get_and_set_share_their_syncs() -> Result<()> {
     }
     drop(tracers);
     cluster.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_rare_large_session_leaves_many_pages_in_each_sync() -> Result<()> {
+    let Some(bed) = distant_agent(true, None)? else { return Ok(()) };
+    let (nodes, mut is_met) = (&bed.nodes, true);
+    let slow = |node| Strace::delay_syncs(nodes.pid(node)?, 4 * SYNC, nodes.dir());
+    let tracers = (0..3).map(slow).collect::<Result<Vec<_>>>()?;
+    let leader = tracers.get(nodes.leader(0)?).context("no leader")?;
+    // One session in `every` is large.
+    for (every, large_len, want) in [(100, 140_000, 15), (200, 250_000, 15), (1, 30_000, 4)] {
+        let lens = (1..=200).map(|user| if user % every == 0 { large_len } else { 700 });
+        let open = || Shared::open(bed.endpoint(0).port(), &lens.collect::<Vec<_>>());
+        let (mut shared, before) = (bed.hosts.at(bed.host_of(0), open)?, leader.sync_count()?);
+        [50, 150, 800].into_iter().try_for_each(|count| shared.play_unrefused(count))?;
+        let pages = 1000 / (leader.sync_count()? - before).max(1);
+        println!("1 in {every} has {large_len} bytes: {pages} pages a sync");
+        is_met &= want <= pages;
+    }
+    drop(tracers);
+    ensure!(is_met, "too few pages share a sync");
+    bed.finish()
+}
+
+/// Method: two pipelines read small items, and then large ones. The measure is how many bytes the
+/// agent receives while one page of another client waits.
+#[test]
+#[ignore = "run by tests/run"]
+fn pipelines_of_large_reads_hold_up_no_other_client() -> Result<()> {
+    let Some(bed) = distant_agent(false, Some(10))? else { return Ok(()) };
+    let (host, mut other, mut most) = (bed.host_of(0), bed.client(0)?, 0);
+    let received = || bed.hosts.traffic(host).map(|traffic| traffic.received);
+    other.set("small", 0, 0, b"1")?;
+    // The pipelines may have read the large item before.
+    for (len, first, count) in
+        [(15_000, "small", 100), (15_000, "large", 100), (100_000, "large", 15)]
+    {
+        other.set("large", 0, 0, &vec![0; len])?;
+        let pipeline = |_| {
+            let mut client = bed.hosts.at(host, || Ok(RespClient::connect(REDIS_PORT)?))?;
+            [(first, 1), ("small", 30), ("large", count)].into_iter().try_for_each(
+                |(key, count)| send_pages(&mut client, &format!("SET lock 1;GET {key}"), count),
+            )
+        };
+        let (mut bytes, mut slowest) = (0, Duration::ZERO);
+        thread::scope(|scope| {
+            let pipelines = scope.spawn(|| in_parallel(2, pipeline));
+            while !pipelines.is_finished() {
+                let (before, began) = (received()?, Instant::now());
+                other.get("session")?;
+                other.set("session", 0, 0, b"1")?;
+                (bytes, slowest) = (bytes.max(received()? - before), slowest.max(began.elapsed()));
+            }
+            pipelines.join().map_err(|_| anyhow!("a pipeline panicked"))?
+        })?;
+        println!("{len} bytes after a {first} item: a page waits for {bytes} bytes, {slowest:?}");
+        most = most.max(bytes);
+    }
+    ensure!(most <= 600_000, "a page has waited for {most} bytes");
+    bed.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn short_replies_about_a_large_item_move_few_bytes() -> Result<()> {
+    let Some(bed) = distant_agent(false, None)? else { return Ok(()) };
+    let (agent, follower, mut most) = (bed.host_of(0), (bed.nodes.leader(0)? + 1) % 3, 0);
+    let of_agent = [
+        "HMGET h a b",
+        "HGET h a",
+        "HEXISTS h a",
+        "HLEN h",
+        "HKEYS h",
+        "EXISTS h",
+        "TTL h",
+        "TYPE h",
+    ];
+    let of_follower = ["HMGET h a b", "EXISTS h", "HGETALL h"];
+    for (host, len, reads) in [(agent, 60_000, &of_agent[..]), (follower, 15_000, &of_follower)] {
+        let connect = || bed.hosts.at(host, || Ok(RespClient::connect(REDIS_PORT)?));
+        connect()?.ask(&format!("HSET h a 1 b 2 data {}", "x".repeat(len)))?;
+        for read in reads {
+            let (mut client, before) = (connect()?, bed.hosts.traffic(host)?.received);
+            let page = format!("{read};EXPIRE h 999");
+            [2, 6, 22].into_iter().try_for_each(|count| send_pages(&mut client, &page, count))?;
+            let bytes = (bed.hosts.traffic(host)?.received - before) / 30;
+            println!("{read} of {len} bytes on host {host}: {bytes} bytes a page");
+            most = most.max(bytes);
+        }
+    }
+    ensure!(most <= 3000, "a page has moved {most} bytes");
+    bed.finish()
+}
+
+/// A cluster, and an agent that is 20 ms away.
+fn distant_agent(has_disks: bool, mbit: Option<u32>) -> Result<Option<Bed>> {
+    let words = format!("{PATIENT} --redis-listen 127.0.0.1:{REDIS_PORT}");
+    let (server, agent) = (words.clone(), words);
+    let options = BedOptions { has_disks, server, agent, ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(None) };
+    let link = Link { delay: Duration::from_millis(10), mbit, ..Link::LAN };
+    bed.hosts.set_link(bed.host_of(0), link)?;
+    // An agent logs reads once it knows the state version, which a hash needs too.
+    let hash = || Ok(RespClient::connect(REDIS_PORT)?.ask("HSET h a 1")?);
+    wait_for("a hash", SOON, || bed.hosts.at(bed.host_of(0), hash))?;
+    Ok(Some(bed))
+}
+
+/// Sends the Redis commands of `page`, which semicolons separate, `count` times in one pipeline.
+fn send_pages(client: &mut RespClient, page: &str, count: usize) -> Result<()> {
+    client.send(format!("{page};").replace(';', "\r\n").repeat(count).as_bytes())?;
+    (0..count * page.split(';').count()).try_for_each(|_| {
+        let reply = client.reply()?;
+        ensure!(!matches!(reply, RespValue::Error(_) | RespValue::Nil), "{page}: {reply:?}");
+        Ok(())
+    })
 }
 
 /// Method: some items fit a logged read at once, some after one was skipped, and some never.
@@ -186,5 +304,6 @@ fn value(page: usize, len: usize) -> String {
     format!("{page:10}").repeat(len / 10)
 }
 
+const REDIS_PORT: u16 = 6379;
 const SYNC: Duration = Duration::from_millis(10);
 const SOON: Duration = Duration::from_secs(30);

@@ -110,7 +110,7 @@ impl Target for Link {
         let backlog = source.backlog.filter(|_| cost.rewrites);
         let work = charge(cost, backlog.map_or(0, |backlog| backlog.likely_item_bytes()));
         let transfer = if cost.return_count == 0 { 0 } else { self.batcher.fetch_cost() };
-        self.batcher.propose_from(command, work.max(transfer), source)
+        self.batcher.propose_from(command, work.max(transfer), Source { is_remote: true, ..source })
     }
 
     /// A node would refuse the whole batch, with the commands of other clients.

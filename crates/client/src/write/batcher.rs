@@ -82,7 +82,8 @@ impl Batcher {
         if queue.draining {
             return Ok(Proposal::refused(Unavailable::Draining));
         }
-        if matches!(*command, Command::Read { len_max, .. } if !queue.takes_read(len_max)) {
+        if matches!(*command, Command::Read { len_max, .. } if !queue.takes_read(len_max, source.is_remote))
+        {
             return Err(Full);
         }
         let is_awaited = |lane| self.line(lane).try_lock().is_err();

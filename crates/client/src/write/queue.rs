@@ -60,6 +60,8 @@ pub struct Source {
     /// The command is admitted only into this run.
     pub(crate) run: Option<Run>,
     pub(crate) chain: Option<ChainId>,
+    /// Whether the items in the outcome cross a link, because the endpoint has no copy of them.
+    pub(crate) is_remote: bool,
 }
 
 /// Logged reads, and the bytes that they may return.
@@ -193,11 +195,13 @@ impl Queue {
     }
 
     /// Whether one more logged read may return `len_max` bytes. The cluster must be able to keep the
-    /// longest replies to all of them, and their likely replies must fit the window.
-    pub(crate) fn takes_read(&self, len_max: u32) -> bool {
+    /// longest replies to all of them. If they cross the link, other clients' writes wait for them.
+    pub(crate) fn takes_read(&self, len_max: u32, is_remote: bool) -> bool {
         let reads = self.batches.iter().map(|batch| batch.reads).fold(self.sent_reads, Reads::plus);
-        reads.len_max + u64::from(len_max) <= LOGGED_READS_LEN_MAX as u64
-            && reads.count * self.returned_len <= self.window.limit() as u64
+        let (longest, window) = (reads.len_max + u64::from(len_max), self.window.limit() as u64);
+        let fits =
+            longest <= window.max(READS_LEN_MIN) && reads.count * self.returned_len <= window;
+        longest <= LOGGED_READS_LEN_MAX as u64 && (fits || !is_remote)
     }
 
     /// Whether `lane`, or else the open batch, takes any command of a connection without a backlog.
@@ -324,4 +328,7 @@ const LIGHT_BACKLOG_MAX: usize = 8 * 1024;
 /// The small commands of many connections may take this many windows, because they may be waiting
 /// for a large entry and not for each other.
 const WINDOWS_MAX: usize = 8;
+/// The limits of logged reads may take this much of any link, because most items are far below their
+/// limit. If all reach it at once, other writes wait for 0.4 s at 10 Mbit/s.
+const READS_LEN_MIN: u64 = 512 * 1024;
 const COMMAND_OVERHEAD: usize = 24;

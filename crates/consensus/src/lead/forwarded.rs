@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use canary::Canary;
-use engine::{Reader, UnixMillis, commands_of};
+use engine::{Command, Reader, UnixMillis, commands_of};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -17,6 +17,7 @@ use tokio::time::{Duration, Instant, MissedTickBehavior, interval, interval_at};
 use transport::env::flow::{DISPATCHES_MAX, PROGRESS_EVERY};
 use transport::forward::message::{Reply, Request, Verdict, check_batch};
 use transport::forward::stream::{LeadersEnd, Sender};
+use transport::peer::member::ReplicaId;
 
 use crate::lead::Lead;
 use crate::lead::upload::Upload;
@@ -31,9 +32,20 @@ struct ForwardedStream {
 
 impl Lead {
     /// Serves a stream until either end is closed.
-    pub async fn serve(self, end: LeadersEnd) {
-        let (pending, upload) = Default::default();
-        ForwardedStream { lead: self, end, pending, upload }.run().await;
+    pub fn serve(self, end: LeadersEnd) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (pending, upload) = Default::default();
+            ForwardedStream { lead: self, end, pending, upload }.run().await;
+        })
+    }
+
+    /// Whether the follower `id` is to find the `item_bytes` of its batch in its own replica. Its
+    /// reads would have waited for that replica anyway, but the writes beside them must not wait long.
+    fn leaves_to(&self, id: ReplicaId, item_bytes: u64, body: &[u8]) -> bool {
+        ITEMS_SENT_MAX < item_bytes
+            || READS_SENT_MAX < item_bytes
+                && commands_of(body).any(|command| matches!(command, Command::Read { .. }))
+                && !self.replica.peers.get(id).is_catching_up()
     }
 }
 
@@ -106,7 +118,7 @@ impl ForwardedStream {
         until: Option<UnixMillis>,
         room: Option<OwnedSemaphorePermit>,
     ) {
-        let (lead, Sender { finds_outcomes, is_restricted, .. }) =
+        let (lead, Sender { id, finds_outcomes, is_restricted, .. }) =
             (self.lead.clone(), self.end.sender);
         self.pending.push(Box::pin(async move {
             let len = body.len();
@@ -118,7 +130,7 @@ impl ForwardedStream {
             }
             if let Verdict::Done(outcomes) = &verdict
                 && finds_outcomes
-                && ITEMS_SENT_MAX < outcomes.item_bytes()
+                && lead.leaves_to(id, outcomes.item_bytes(), &body)
                 && !Canary::RepliesUnbounded.is_planted()
             {
                 // Hundreds of clients that fetch one large value would cost a copy for each.
@@ -170,6 +182,8 @@ const REWRITE_REPORTED_MIN: u64 = 16 * 1024;
 
 /// Outcomes with more item bytes are not sent to a node that can find them in its own replica.
 const ITEMS_SENT_MAX: u64 = 64 * 1024;
+/// The same for logged reads. Fewer bytes cost less than the early notice of the commit.
+const READS_SENT_MAX: u64 = 1024;
 
 /// Senders state deadlines in cluster time, which slews.
 const CLOCK_EVERY: Duration = Duration::from_secs(5);

@@ -74,8 +74,7 @@ fn inspection(
     Some(Inspection { value_len: item.value().len(), steps: steps.to_vec(), answers })
 }
 
-/// An item up to this size is sent whole, and so is one whose answers are longer.
-const ANSWERS_LEN_MAX: u64 = 16 * 1024;
+const ANSWERS_LEN_MAX: u64 = Wanted::WHOLE_LEN_MAX as u64;
 /// A reply is charged one byte for this many inspected bytes, so that its size limit also limits
 /// its CPU time to a few milliseconds.
 const INSPECTED_PER_SENT: u64 = 32;

@@ -23,6 +23,7 @@ pub(crate) struct Chain<P> {
     results: VecDeque<Result<Outcome, Unavailable>>,
     /// The bytes that the links have reserved.
     pub(crate) held: usize,
+    pub(crate) read_count: usize,
     /// The parser between two requests of the chain.
     pub(crate) parser: Parser,
 }
@@ -47,7 +48,7 @@ pub(crate) struct KeptRequest {
 }
 
 impl KeptRequest {
-    pub(crate) fn reserved_len(&self) -> usize {
+    fn reserved_len(&self) -> usize {
         self.reserved.as_ref().map_or(0, |reserved| reserved.len)
     }
 }
@@ -82,7 +83,7 @@ pub(crate) enum ReadForm {
 
 impl<P: Future<Output = Result<Outcome, Unavailable>> + Unpin> Chain<P> {
     pub(crate) fn new(parser: Parser) -> Self {
-        Self { links: VecDeque::new(), results: VecDeque::new(), held: 0, parser }
+        Self { links: VecDeque::new(), results: VecDeque::new(), held: 0, read_count: 0, parser }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -95,6 +96,7 @@ impl<P: Future<Output = Result<Outcome, Unavailable>> + Unpin> Chain<P> {
     }
 
     pub(crate) fn push(&mut self, proposal: P, reply: LinkReply) {
+        self.read_count += usize::from(matches!(reply, LinkReply::Read(_)));
         self.links.push_back(Link { proposal, reply, request: KeptRequest::default() });
     }
 
@@ -122,6 +124,7 @@ impl<P: Future<Output = Result<Outcome, Unavailable>> + Unpin> Chain<P> {
     pub(crate) fn pop(&mut self) -> Option<(Link<P>, Result<Outcome, Unavailable>)> {
         let (result, link) = (self.results.pop_front()?, self.links.pop_front()?);
         self.held -= link.request.reserved_len();
+        self.read_count -= usize::from(matches!(link.reply, LinkReply::Read(_)));
         Some((link, result))
     }
 

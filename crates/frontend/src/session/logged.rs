@@ -12,7 +12,8 @@ use engine::{Backend, Command, Full, KEY_LEN_MAX, MetaGet};
 use protocol::{Parsed, ReplyTo, Request, RespRequest};
 use tokio::time::Instant;
 
-use self::limits::ChainLimits;
+pub(super) use self::limits::needed_len;
+use self::limits::{CHAIN_LEN_MAX, ChainLimits};
 use super::{Need, Session, resp};
 use crate::pending::chain::{Chain, KeptRequest, LinkReply, LoggedRead, ReadForm};
 use crate::waits::RequestKind;
@@ -20,7 +21,7 @@ use crate::waits::RequestKind;
 /// A connection's state about logged reads, beside its [`Chain`].
 #[derive(Default)]
 pub(super) struct Logging {
-    limits: ChainLimits,
+    pub(super) limits: ChainLimits,
     /// Whether a write was proposed since the connection last waited.
     pub(super) follows_write: bool,
     /// The reads at the front of the input that have a write to go with.
@@ -113,6 +114,8 @@ impl<B: Backend> Session<B> {
     /// Proposes the read that stands in `bytes`. Whatever prevents that, the read only waits.
     fn log_read(&mut self, parsed: Parsed<'_>, bytes: &[u8]) -> Result<(), Need> {
         let since = self.check_age().map_err(|_| Need::AllAnswers)?;
+        let count = self.pending.chain.as_ref().map_or(0, |chain| chain.read_count);
+        self.logging.limits.admits(count).then_some(()).ok_or(Need::AnAnswer)?;
         let read = self.logged_read(parsed).ok_or(Need::AllAnswers)?;
         let len_max = self.logging.limits.item_len_max();
         let reply_len = match &read.form {
@@ -140,7 +143,7 @@ impl<B: Backend> Session<B> {
                 (get.key, ReadForm::Meta { reply, unless_cas }, !no_bump)
             }
             (Request::Resp(request), ReplyTo::Resp(reply)) => {
-                let is_use = matches!(request, RespRequest::Edit(_));
+                let is_use = resp::is_use(&request);
                 let (key, form) = self.compile_read(request, reply)?;
                 (key, form, is_use)
             }
@@ -150,10 +153,10 @@ impl<B: Backend> Session<B> {
     }
 
     /// Succeeds if the chain may hold `len` more bytes.
-    fn check_room(&mut self, len: usize) -> Result<(), Need> {
+    fn check_room(&self, len: usize) -> Result<(), Need> {
         let chain = self.pending.chain.as_deref();
         let has_room = !chain.is_some_and(Chain::is_broken)
-            && self.logging.limits.admits(chain.map_or(0, |chain| chain.held), len)
+            && chain.map_or(0, |chain| chain.held) + len <= CHAIN_LEN_MAX
             && self.output.account.can_spare(len);
         if has_room { Ok(()) } else { Err(Need::AnAnswer) }
     }

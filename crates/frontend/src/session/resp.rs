@@ -10,12 +10,12 @@ mod many_keys;
 mod rename;
 mod scan;
 
-use engine::{Backend, Command, Database, Expiry, MetaGet, Outcome, UnixMillis, Wanted};
+use engine::{Backend, Command, Database, Expiry, MetaGet, Outcome, Wanted};
 use protocol::{
     Extension, ProtocolError, ReplyTo, RespError, RespName, RespReply, RespRequest, RespVersion,
 };
 
-pub(super) use self::edit::{Transaction, writes};
+pub(super) use self::edit::{Transaction, is_use, writes};
 pub(super) use self::many_keys::ManyKeys;
 use self::many_keys::Verb;
 use super::{Halt, Need, Session};
@@ -50,7 +50,8 @@ impl<B: Backend> Session<B> {
     ) -> Result<(), Need> {
         let len = bytes.len();
         let done = match request {
-            RespRequest::Edit(edit) => self.edit(edit, reply, bytes),
+            RespRequest::Edit(_) | RespRequest::Ttl { .. } => self.edit(request, reply, bytes),
+            RespRequest::Exists(keys) if keys.len() == 1 => self.edit(request, reply, bytes),
             RespRequest::Persist(key) => return self.persist(key, ReplyTo::Resp(reply)),
             RespRequest::DeleteAll(keys) => self.begin_keys(Verb::Delete, keys, reply, bytes),
             RespRequest::Exists(keys) => self.begin_keys(Verb::Count, keys, reply, bytes),
@@ -59,7 +60,6 @@ impl<B: Backend> Session<B> {
                 self.delete_if_equal(key, value, reply, len)
             }
             RespRequest::Extend(extension) => self.extend(extension, reply, len),
-            RespRequest::Ttl { key, unit_ms } => self.ttl(key, unit_ms, reply, len),
             RespRequest::Rename { key, to } => self.rename(key, to, reply, len),
             RespRequest::Scan(scan) => self.scan(scan, reply),
             RespRequest::FlushDatabase => self.flush_database(reply),
@@ -221,18 +221,6 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    fn ttl(&mut self, key: &[u8], unit_ms: u64, reply: RespReply, len: usize) -> Result<(), Halt> {
-        let at = self.read_at(len)?;
-        let rounded = |UnixMillis(deadline)| {
-            let left = deadline.saturating_sub(at.0).saturating_add(unit_ms / 2) / unit_ms;
-            i64::try_from(left).unwrap_or(i64::MAX)
-        };
-        let found = self.find(key, at, false)?;
-        let ttl = found.map_or(NO_ITEM, |(item, _)| item.deadline().map_or(NO_DEADLINE, rounded));
-        reply.integer(ttl, self.output.bytes());
-        Ok(())
-    }
-
     /// Adds up to `count_max` keys that `request` reads. Returns whether the reads of the next
     /// request may be fetched together with them.
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other command reads an item")]
@@ -244,11 +232,12 @@ impl<B: Backend> Session<B> {
     ) -> bool {
         let mut add = |key: &[u8], is_use| wanted.push(Wanted::item(key, is_use));
         match request {
-            RespRequest::Exists(keys) => keys.take(count_max).for_each(|key| add(key, false)),
+            RespRequest::Exists(keys) if keys.len() != 1 => {
+                keys.take(count_max).for_each(|key| add(key, false));
+            }
             RespRequest::GetAll(keys) => keys.take(count_max).for_each(|key| add(key, true)),
-            RespRequest::Ttl { key, .. } => add(key, false),
-            RespRequest::Edit(edit) => {
-                return edit::wanted_by(edit).map(|one| wanted.push(one)).is_some();
+            RespRequest::Edit(_) | RespRequest::Exists(_) | RespRequest::Ttl { .. } => {
+                return edit::wanted_by(request).map(|one| wanted.push(one)).is_some();
             }
             RespRequest::DeleteIfEqual { key, .. } | RespRequest::Extend(Extension { key, .. }) => {
                 add(key, false);
@@ -267,8 +256,3 @@ impl<B: Backend> Session<B> {
 fn delete(key: &[u8], cas: Option<engine::CasUnique>) -> Command<'_> {
     Command::Delete(engine::Delete { key, cas, ..engine::Delete::default() })
 }
-
-/// The reply of `TTL` for an item that never expires.
-const NO_DEADLINE: i64 = -1;
-/// The reply of `TTL` for a missing item.
-const NO_ITEM: i64 = -2;

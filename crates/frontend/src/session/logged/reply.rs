@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use canary::Canary;
 use engine::{Backend, Missing, Outcome, Unavailable, UnixMillis, Usage, inspect};
 
+use super::needed_len;
 use crate::buffer::InputBuffer;
 use crate::pending::chain::{Chain, LinkReply, LoggedRead, ReadForm};
 use crate::pending::{cause_of, unavailable};
@@ -24,9 +25,7 @@ impl<B: Backend> Session<B> {
         for (link, result) in std::iter::from_fn(|| chain.pop()).take(count) {
             let result = self.pending.note(result, &*self.backend);
             match link.reply {
-                LinkReply::Read(read) => {
-                    self.answer_read(&read, result, link.request.reserved_len())
-                }
+                LinkReply::Read(read) => self.answer_read(&read, result),
                 LinkReply::Write(reply) => {
                     self.pending.answer(reply, result, &mut self.output, &self.context.counters);
                 }
@@ -47,24 +46,23 @@ impl<B: Backend> Session<B> {
     /// first of them takes the usual path.
     fn repeat(&mut self, mut chain: Chain<B::Proposal>, input: &mut InputBuffer) {
         let (mut requests, mut is_old) = (Vec::new(), false);
+        self.logging.limits.note_break();
         while let Some((link, result)) = chain.pop() {
-            if let Ok(Outcome::Skipped { item_len: item_len @ 1.. }) = result {
-                self.logging.limits.note_item(item_len);
+            // The answers of steps may be far shorter than the item, which their repetition shows.
+            if let (LinkReply::Read(read), Ok(Outcome::Skipped { item_len: len @ 1.. })) =
+                (link.reply, result)
+                && !matches!(read.form, ReadForm::Steps(..))
+            {
+                self.logging.limits.note_needed(len as usize);
             }
             is_old |= link.request.standstills != self.context.shared.standstills.count();
             requests.extend_from_slice(&link.request.bytes);
         }
-        self.logging.limits.shrink();
         self.parser = chain.parser;
         self.marks.repeat(input, requests, is_old);
     }
 
-    fn answer_read(
-        &mut self,
-        read: &LoggedRead,
-        result: Result<Outcome, Unavailable>,
-        reserved_len: usize,
-    ) {
+    fn answer_read(&mut self, read: &LoggedRead, result: Result<Outcome, Unavailable>) {
         self.context.counters.cmd_meta.add(matches!(read.form, ReadForm::Meta { .. }).into());
         let (item, at) = match result {
             Ok(Outcome::Meta(found)) if Canary::ReadOvertaken.is_planted() => {
@@ -80,8 +78,6 @@ impl<B: Backend> Session<B> {
             Err(error) => return self.fail_read(read, error),
         };
         let item_len = item.as_ref().map_or(0, |item| item.key().len() + item.value().len());
-        self.logging.limits.note_item(u32::try_from(item_len).unwrap_or(u32::MAX));
-        self.logging.limits.grow(reserved_len);
         let (key, found) = (&read.key, item.ok_or(Missing::Absent));
         match read.form {
             ReadForm::Value => {
@@ -93,12 +89,17 @@ impl<B: Backend> Session<B> {
             }
             ReadForm::Steps(ref steps, ref answer) => {
                 let answers = inspect(found.as_ref().ok(), steps, at, self.limits.item_len_max);
-                let counted = read.is_use.then(|| found.map(|item| item.value().len()));
-                if let Err(error) = self.send_answers(key, counted, answers, answer) {
-                    answer.reply.refuse(error, self.output.bytes());
-                }
+                self.logging
+                    .limits
+                    .note_success(item_len, needed_len(item_len, answers.as_deref()));
+                let found = found.map(|item| item.value().len());
+                let sent = self.send_answers(key, read.is_use, found, answers, answer);
+                return sent
+                    .unwrap_or_else(|error| answer.reply.refuse(error, self.output.bytes()));
             }
         }
+        self.logging.limits.note_success(item_len, item_len);
+        self.logging.limits.note_needed(item_len);
     }
 
     fn fail_read(&mut self, read: &LoggedRead, error: Unavailable) {

@@ -13,6 +13,7 @@ use crate::output::COPY_LEN_MAX;
 use crate::pending::chain::ReadForm;
 use crate::pending::edit::{EditReply, Shapes, values_len};
 use crate::pending::{Kind, PendingReply};
+use crate::session::logged::needed_len;
 use crate::session::{Halt, Need, Session};
 use crate::waits::RequestKind;
 
@@ -73,43 +74,47 @@ pub(crate) fn writes(edit: Edit<'_>) -> Option<bool> {
     Some(writes)
 }
 
-/// The read that `edit` needs, if it only reads.
-pub(super) fn wanted_by(edit: Edit<'_>) -> Option<Wanted> {
+/// Whether a read of one key counts as one, for eviction and statistics: `EXISTS` and `TTL` do not.
+pub(crate) fn is_use(request: &RespRequest<'_>) -> bool {
+    matches!(request, RespRequest::Edit(_))
+}
+
+/// The read that a command on one key needs, if it only reads.
+pub(super) fn wanted_by(request: RespRequest<'_>) -> Option<Wanted> {
+    let is_use = is_use(&request);
     let mut steps = Vec::new();
     let mut writes = false;
     let mut needs_item = false;
     let mut note = |step: Step<'_>| {
         writes |= step.writes();
-        needs_item |= matches!(step, Step::Get | Step::Fields { .. });
+        needs_item |= matches!(step, Step::Get | Step::Fields { values: true, .. });
         if !writes && steps.len() <= Wanted::STEPS_LEN_MAX {
             encode_step(step, &mut steps);
         }
     };
-    let request = Request::Resp(RespRequest::Edit(edit));
-    let (key, _) = request.compile(RespReply::default(), &mut note).ok()?;
+    let (key, _) = Request::Resp(request).compile(RespReply::default(), &mut note).ok()?;
     note(Step::End);
     let steps = (!needs_item && steps.len() <= Wanted::STEPS_LEN_MAX).then(|| steps.into());
-    (!writes).then(|| Wanted { key: key.into(), is_use: true, steps })
+    (!writes).then(|| Wanted { key: key.into(), is_use, steps })
 }
 
 impl<B: Backend> Session<B> {
+    /// Executes an edit, or an `EXISTS` or `TTL` of one key.
     pub(super) fn edit(
         &mut self,
-        edit: Edit<'_>,
+        request: RespRequest<'_>,
         reply: RespReply,
         bytes: &[u8],
     ) -> Result<(), Halt> {
-        let (request, mut program) = (Request::Resp(RespRequest::Edit(edit)), Program::default());
-        let (key, shape) = program.add(&request, reply, self.limits.item_len_max)?;
-        let answer =
-            EditReply { reply, name: edit.name(), shapes: Shapes::One(shape), reserved: None };
+        let is_use = is_use(&request);
+        let (key, program, answer) = self.compile(request, reply)?;
         if program.writes {
             return self.propose_edit(key, &program.steps, answer, bytes.len());
         }
         self.awaited = RequestKind::Get;
         let at = self.read_at(bytes.len())?;
         let run = |item| inspect(item, &program.steps, at, self.limits.item_len_max);
-        let lookup = self.look(key, at, true);
+        let lookup = self.look(key, at, is_use);
         let (value_len, answers) = match &lookup {
             Some(Lookup::Hit(item, _)) => (Ok(item.value().len()), run(Some(item))),
             Some(Lookup::Miss(why)) => (Err(*why), run(None)),
@@ -120,19 +125,23 @@ impl<B: Backend> Session<B> {
             Some(Lookup::Inspected(_)) | None => return Err(Need::Barrier.into()),
         };
         self.may_keep(answers.as_deref().map_or(0, values_len))?;
-        self.send_answers(key, Some(value_len), answers, &answer).map_err(Halt::Refused)
+        self.send_answers(key, is_use, value_len, answers, &answer).map_err(Halt::Refused)
     }
 
-    /// Appends the reply to a command that only reads. `counted` is what it has found, unless it
-    /// counts as no read.
+    /// Appends the reply to a command that only reads, and has `found` a value of this length.
     pub(crate) fn send_answers(
         &mut self,
         key: &[u8],
-        counted: Option<Result<usize, Missing>>,
+        is_use: bool,
+        found: Result<usize, Missing>,
         answers: Option<Vec<u8>>,
         answer: &EditReply,
     ) -> Result<(), RespError> {
-        counted.into_iter().for_each(|found| self.count_read(key, found));
+        let item_len = found.map_or(0, |value_len| key.len() + value_len);
+        self.logging.limits.note_needed(needed_len(item_len, answers.as_deref()));
+        if is_use {
+            self.count_read(key, found);
+        }
         answer.write(&answers.ok_or(RespError::TooLarge)?, self.output.bytes());
         Ok(())
     }
@@ -143,11 +152,20 @@ impl<B: Backend> Session<B> {
         request: RespRequest<'a>,
         reply: RespReply,
     ) -> Option<(&'a [u8], ReadForm)> {
-        let (request, mut program) = (Request::Resp(request), Program::default());
-        let (key, shape) = program.add(&request, reply, self.limits.item_len_max).ok()?;
-        let (name, shapes) = (RespName::of(b"read"), Shapes::One(shape));
-        let answer = EditReply { reply, name, shapes, reserved: None };
+        let (key, program, answer) = self.compile(request, reply).ok()?;
         Some((key, ReadForm::Steps(program.steps, answer)))
+    }
+
+    fn compile<'a>(
+        &self,
+        request: RespRequest<'a>,
+        reply: RespReply,
+    ) -> Result<(&'a [u8], Program, EditReply), Halt> {
+        let name =
+            if let RespRequest::Edit(edit) = request { edit.name() } else { RespName::of(b"read") };
+        let mut program = Program::default();
+        let (key, shape) = program.add(&Request::Resp(request), reply, self.limits.item_len_max)?;
+        Ok((key, program, EditReply { reply, name, shapes: Shapes::One(shape), reserved: None }))
     }
 
     /// Queues a command behind `MULTI`, or ends the transaction.
