@@ -151,7 +151,7 @@ impl Channels {
         let limit = if Some(began) <= self.dialed_at(address, name) { if_new } else { if_open };
         self.within(limit.saturating_sub(if_open), asked)
             .await
-            .inspect_err(|_| self.forget(address, name))
+            .inspect_err(|_| self.give_up(address, name))
     }
 
     /// Asks `member` for the status of its cluster: for agents.

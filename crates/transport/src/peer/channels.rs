@@ -404,6 +404,22 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_poll_that_fails_keeps_the_handshake_of_a_later_call() {
+        let (identity, timing) = (Arc::new(Identity::for_tests()), Timing::default());
+        let channels =
+            Channels::new(identity, timing, Arc::<Mute>::default(), None, Arc::default())
+                .of_agent();
+        let later = async {
+            tokio::time::sleep(timing.budget * 3 / 4).await;
+            channels.forget("n1:1", None);
+            channels.status_at("n1:1", None, Default::default(), timing.call()).await
+        };
+        let poll = channels.poll("n1:1", None, Default::default(), [timing.budget; 2]);
+        assert!(matches!(tokio::join!(poll, later), (Err(_), Err(_))));
+        assert!(channels.dialed_at("n1:1", None).is_some());
+    }
+
     #[tokio::test]
     async fn an_address_that_is_none_is_named() {
         let (identity, timing) = (Arc::new(Identity::for_tests()), Timing::default());
