@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use transport::timing::Timing;
 
 use crate::raft::error::StartError;
@@ -37,6 +37,8 @@ pub(crate) fn options(timing: &Timing) -> Result<Options, StartError> {
         // The first retry is early, so that a recovered follower is found at once (the default
         // waits 200 ms).
         backoff: Some("10ms 20ms 40ms ...200ms".to_owned()),
+        // Its transfer would leave the lease in force, and this node would answer stale reads.
+        removed_leader_step_down: StepDownPolicy::Never,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 1024,

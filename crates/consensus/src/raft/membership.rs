@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use canary::Canary;
+use futures_util::future::BoxFuture;
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, ForwardReason, PreconditionFailed, RaftError,
 };
@@ -62,43 +63,53 @@ impl Replica {
     ///
     /// A new set of voters replaces the whole old set. A set that was computed before another
     /// change would undo that change, and could remove a new voter.
-    pub async fn change_members(
+    pub fn change_members(
         &self,
         decided_on: MembershipId,
         change: Change,
-    ) -> Result<(), NotChanged> {
-        // The reasons are noted before the change, because a removed replica soon asks for its
-        // reason.
-        let view = self.view();
-        // In the joint phase, the leader that began the change has already noted the reason.
-        let others = |voters| match view.voter_sets() {
-            [now] => now - voters,
-            _ => BTreeSet::new(),
-        };
-        match &change {
-            Change::Voters(voters) => self.peers.note_removal(others(voters), Removal::Wanted),
-            Change::WithoutSilent(voters) => {
-                self.peers.note_removal(others(voters), Removal::Silent)
+    ) -> BoxFuture<'_, Result<(), NotChanged>> {
+        Box::pin(async move {
+            let view = self.view();
+            if let Change::Voters(voters) | Change::WithoutSilent(voters) = &change
+                && !voters.contains(&view.id())
+            {
+                // A removed leader would go on leading, so its successor has to make this change.
+                return Err(NotChanged::Later);
             }
-            Change::Forget(id) => self.peers.note_removal([*id], Removal::Wanted),
-            Change::TurnAway(id) => self.peers.note_removal([*id], Removal::Silent),
-            Change::Admit { .. } | Change::Move(_) => {}
-        }
-        let change = match change {
-            Change::Admit { id, member, stale } => ChangeMembers::Batch(vec![
-                ChangeMembers::RemoveNodes(stale),
-                ChangeMembers::AddNodes([(id, member)].into()),
-            ]),
-            Change::Forget(id) | Change::TurnAway(id) => ChangeMembers::RemoveNodes([id].into()),
-            Change::Move(members) => ChangeMembers::SetNodes(members),
-            Change::Voters(voters) | Change::WithoutSilent(voters) => {
-                ChangeMembers::ReplaceAllVoters(voters)
+            // The reasons are noted before the change, because a removed replica soon asks for its
+            // reason.
+            // In the joint phase, the leader that began the change has already noted the reason.
+            let others = |voters| match view.voter_sets() {
+                [now] => now - voters,
+                _ => BTreeSet::new(),
+            };
+            match &change {
+                Change::Voters(voters) => self.peers.note_removal(others(voters), Removal::Wanted),
+                Change::WithoutSilent(voters) => {
+                    self.peers.note_removal(others(voters), Removal::Silent)
+                }
+                Change::Forget(id) => self.peers.note_removal([*id], Removal::Wanted),
+                Change::TurnAway(id) => self.peers.note_removal([*id], Removal::Silent),
+                Change::Admit { .. } | Change::Move(_) => {}
             }
-        };
-        let MembershipId(seen) = decided_on;
-        let is_untouched = || self.view().membership_id() == decided_on;
-        let changed = self.append_change(&view, seen, change).await;
-        changed.map_err(|error| match error.api_error() {
+            let change = match change {
+                Change::Admit { id, member, stale } => ChangeMembers::Batch(vec![
+                    ChangeMembers::RemoveNodes(stale),
+                    ChangeMembers::AddNodes([(id, member)].into()),
+                ]),
+                Change::Forget(id) | Change::TurnAway(id) => {
+                    ChangeMembers::RemoveNodes([id].into())
+                }
+                Change::Move(members) => ChangeMembers::SetNodes(members),
+                Change::Voters(voters) | Change::WithoutSilent(voters) => {
+                    ChangeMembers::ReplaceAllVoters(voters)
+                }
+            };
+            let MembershipId(seen) = decided_on;
+            let is_untouched = || self.view().membership_id() == decided_on;
+            let changed = self.append_change(&view, seen, change).await;
+            changed.map_err(|error| {
+                match error.api_error() {
             // The second step of a change has a guard of its own, with another expectation.
             Some(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
@@ -117,6 +128,8 @@ impl Replica {
                     .to_owned(),
             ),
             _ => NotChanged::Undecided(error.to_string()),
+        }
+            })
         })
     }
 

@@ -103,6 +103,13 @@ async fn votes_and_transfers_are_given_up_at_their_own_deadlines() {
     assert_eq!(*peer.abandoned.lock(), want);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leader_does_not_remove_itself() {
+    let replica = lead_learner(&FakePeer::default()).await;
+    let change = replica.change_members(replica.view().membership_id(), Change::Voters([2].into()));
+    assert_eq!(timeout(LONG, change).await, Ok(Err(NotChanged::Later)));
+}
+
 /// A stopping voter of any release recognizes its successor by the joint phase.
 #[tokio::test(start_paused = true)]
 async fn a_single_new_voter_passes_through_the_joint_phase() {
