@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use cluster_tests::{
-    Agent, Fleet, Link, Rng, TextClient, alone, binary, last_release, pause, previous_binary,
-    wait_every, while_clicking,
+    Agent, Bed, Fleet, Hosts, Link, Rng, TextClient, alone, binary, last_release, pause,
+    previous_binary, wait_every, while_clicking,
 };
 use nix::sys::signal::Signal;
 
 use crate::last_copies::Group;
+use crate::stops::CALM;
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -79,6 +80,37 @@ fn named_nodes_regain_their_votes_in_a_rolling_restart() -> Result<()> {
         Ok(())
     })?;
     check_new_agent(&fleet, &binary()?, &fleet.peers(3))?;
+    fleet.finish()
+}
+
+/// Method: the standby is 100 ms away, so that the voters freeze before its vote is back.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_standby_that_is_giving_its_vote_back_obeys_signals() -> Result<()> {
+    let _alone = alone();
+    if !Bed::is_possible() {
+        return Ok(());
+    }
+    let hosts = Hosts::apart(4, Link::LAN)?;
+    let fleet = Fleet::on(&hosts, &binary()?, 4)?;
+    let options = format!("{} --voters 3 --insecure-peers {CALM}", fleet.join(3));
+    NAMED.into_iter().try_for_each(|node| fleet.start(node, &options))?;
+    fleet.wait_members(&NAMED, SOON)?;
+    fleet.start(STANDBY, &options)?;
+    fleet.wait_ready(STANDBY, SOON)?;
+    fleet.kill(2)?;
+    wait_replaced(&fleet, 2)?;
+    fleet.move_leader(0, 0)?;
+    hosts.set_link(STANDBY, Link { delay: Duration::from_millis(100), ..Link::LAN })?;
+    fleet.start(2, &options)?;
+    fleet.wait_log(STANDBY, "has a vote again")?;
+    NAMED.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGSTOP))?;
+    fleet.signal(STANDBY, Signal::SIGTERM)?;
+    fleet.wait_log(STANDBY, "signal received")?;
+    let log = fleet.log(STANDBY);
+    let has_waited = ["left the cluster", "keeps its vote", "no other voter answers"];
+    ensure!(!has_waited.iter().any(|it| log.contains(it)), "its vote came first");
+    fleet.kill_all()?;
     fleet.finish()
 }
 
