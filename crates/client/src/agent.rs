@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use engine::{Command, EngineStats, Full, Listing, Outcome, Scope, Unavailable, Wanted};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use futures_util::future::{join_all, select_ok, try_join_all};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -116,8 +117,8 @@ impl Agent {
     /// # Errors
     ///
     /// The error that a client would get for a read of the key.
-    pub async fn explain(&self, key: &[u8]) -> Result<Explanation, Unavailable> {
-        self.writes.router().explain(key).await
+    pub fn explain<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<Explanation, Unavailable>> {
+        Box::pin(async move { self.writes.router().explain(key).await })
     }
 
     /// Whether a replica answers reads.
@@ -130,17 +131,19 @@ impl Agent {
     /// # Errors
     ///
     /// The error that a client would get for the same read or write.
-    pub async fn readiness(&self, writes: bool) -> Result<(), Unavailable> {
-        let probe = |target: Arc<dyn Target>| async move {
-            // No item has this key. The write follows the read, so that an outage causes none.
-            target.fetch(vec![Wanted::item(&[], false)]).await?;
-            if writes {
-                target.enqueue(&Command::Tick, None).await.await?;
-            }
-            Ok(())
-        };
-        let targets = self.writes.router().routes().targets.clone();
-        select_ok(targets.into_iter().map(|target| probe(target).boxed())).await.map(drop)
+    pub fn readiness(&self, writes: bool) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(async move {
+            let probe = |target: Arc<dyn Target>| async move {
+                // No item has this key. The write follows the read, so that an outage causes none.
+                target.fetch(vec![Wanted::item(&[], false)]).await?;
+                if writes {
+                    target.enqueue(&Command::Tick, None).await.await?;
+                }
+                Ok(())
+            };
+            let targets = self.writes.router().routes().targets.clone();
+            select_ok(targets.into_iter().map(|target| probe(target).boxed())).await.map(drop)
+        })
     }
 
     /// As [`engine::Backend::propose`]. A command that concerns no item goes to all clusters.
@@ -252,14 +255,16 @@ impl Agent {
     }
 
     /// Ends [`Agent::report`], and tells the clusters that the silence which follows is no failure.
-    pub async fn say_goodbye(&self) {
-        let Ok(last) = serde_json::from_str(&self.dialer.report.borrow()) else { return };
-        let report = serde_json::to_string(&AgentStatus { has_stopped: true, ..last });
-        let report = report.unwrap_or_default();
-        // Polls repeat it for as long as the process runs.
-        self.dialer.report.send_replace(report.clone());
-        let links = self.writes.router().routes().links.clone();
-        join_all(links.iter().map(|link| link.tell_members(&report))).await;
+    pub fn say_goodbye(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Ok(last) = serde_json::from_str(&self.dialer.report.borrow()) else { return };
+            let report = serde_json::to_string(&AgentStatus { has_stopped: true, ..last });
+            let report = report.unwrap_or_default();
+            // Polls repeat it for as long as the process runs.
+            self.dialer.report.send_replace(report.clone());
+            let links = self.writes.router().routes().links.clone();
+            join_all(links.iter().map(|link| link.tell_members(&report))).await;
+        })
     }
 
     /// Whether a write with an unknown outcome may still take effect. [`Agent::fetch`] waits that out.
@@ -273,25 +278,27 @@ impl Agent {
     /// # Errors
     ///
     /// [`NoStatus`], if no node reports the status or there are several clusters without a map.
-    pub async fn status(&self, with_agents: bool) -> Result<String, NoStatus> {
-        // Right after its start, an agent knows neither the members nor the map.
-        let found_by = self.started_at + 4 * self.dialer.timing.call();
-        if tokio::time::Instant::now() < found_by {
-            let _ = tokio::time::timeout_at(found_by, self.reaches_cluster()).await;
-        }
-        let routes = self.writes.router().routes();
-        if routes.map.is_none() && 1 < routes.links.len() {
-            return Err(NoStatus::Several);
-        }
-        let mut status = Err(NoStatus::Silent);
-        let mut links = routes.links.clone();
-        links.sort_by_cached_key(|link| link.outage().is_some());
-        for link in links {
-            if status.is_err() {
-                status = link.status(with_agents).await.map(|reply| reply.cluster);
+    pub fn status(&self, with_agents: bool) -> BoxFuture<'_, Result<String, NoStatus>> {
+        Box::pin(async move {
+            // Right after its start, an agent knows neither the members nor the map.
+            let found_by = self.started_at + 4 * self.dialer.timing.call();
+            if tokio::time::Instant::now() < found_by {
+                let _ = tokio::time::timeout_at(found_by, self.reaches_cluster()).await;
             }
-        }
-        status
+            let routes = self.writes.router().routes();
+            if routes.map.is_none() && 1 < routes.links.len() {
+                return Err(NoStatus::Several);
+            }
+            let mut status = Err(NoStatus::Silent);
+            let mut links = routes.links.clone();
+            links.sort_by_cached_key(|link| link.outage().is_some());
+            for link in links {
+                if status.is_err() {
+                    status = link.status(with_agents).await.map(|reply| reply.cluster);
+                }
+            }
+            status
+        })
     }
 
     /// Names and values for `stats cluster`; with a number in front if there are several clusters.

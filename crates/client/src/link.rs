@@ -220,22 +220,24 @@ impl Dialer {
     }
 
     /// Sends one command to a cluster that clients may not use yet.
-    pub async fn propose_once(
-        &self,
+    pub fn propose_once<'a>(
+        &'a self,
         cluster: u64,
         leader: Leader,
-        command: &Command<'_>,
-    ) -> Result<Outcome, Unavailable> {
-        let (channels, batcher) = (self.channels(), Arc::new(Batcher::new(self.timing.budget)));
-        channels.identity.enter(cluster);
-        let (identity, queue) = (Arc::clone(&channels.identity), Arc::clone(&batcher));
-        let dispatcher = Dispatcher::of_writer(identity, self.timing, queue, Instant::now());
-        let events = stream::iter([Event::Leader(leader)]).boxed();
-        let proposal = batcher.propose(command, 0).map_err(|_| Unavailable::Timeout)?;
-        tokio::select! {
-            () = Driver::run(dispatcher, from_outside(Arc::new(channels)), events) => Err(Unavailable::Draining),
-            outcome = proposal => outcome,
-        }
+        command: &'a Command<'_>,
+    ) -> BoxFuture<'a, Result<Outcome, Unavailable>> {
+        Box::pin(async move {
+            let (channels, batcher) = (self.channels(), Arc::new(Batcher::new(self.timing.budget)));
+            channels.identity.enter(cluster);
+            let (identity, queue) = (Arc::clone(&channels.identity), Arc::clone(&batcher));
+            let dispatcher = Dispatcher::of_writer(identity, self.timing, queue, Instant::now());
+            let events = stream::iter([Event::Leader(leader)]).boxed();
+            let proposal = batcher.propose(command, 0).map_err(|_| Unavailable::Timeout)?;
+            tokio::select! {
+                () = Driver::run(dispatcher, from_outside(Arc::new(channels)), events) => Err(Unavailable::Draining),
+                outcome = proposal => outcome,
+            }
+        })
     }
 }
 

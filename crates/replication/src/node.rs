@@ -15,6 +15,7 @@ use ::client::link::explanation::Explanation;
 use consensus::raft::storage::Storage;
 use engine::{Backend as _, Unavailable};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use transport::env::fatal::Fatal;
@@ -120,10 +121,12 @@ impl Node {
     /// # Errors
     ///
     /// The error that a client would get for a read of the key.
-    pub async fn explain(&self, key: Vec<u8>) -> Result<Explanation, Unavailable> {
-        let router = Arc::clone(self.client.writes.router());
-        let explained = self.on_raft_thread(async move { router.explain(&key).await }.boxed());
-        explained.await.unwrap_or(Err(Unavailable::Draining))
+    pub fn explain(&self, key: Vec<u8>) -> BoxFuture<'_, Result<Explanation, Unavailable>> {
+        Box::pin(async move {
+            let router = Arc::clone(self.client.writes.router());
+            let explained = self.on_raft_thread(async move { router.explain(&key).await }.boxed());
+            explained.await.unwrap_or(Err(Unavailable::Draining))
+        })
     }
 
     /// This replica's view of the cluster.
@@ -138,13 +141,15 @@ impl Node {
     /// # Errors
     ///
     /// [`MemberError`] when there is no leader, or the target cannot take over.
-    pub async fn move_leader(&self, to: Option<String>) -> Result<String, MemberError> {
-        let leader = self.transfer(to.clone()).await?;
-        if to.is_none_or(|to| to == leader) {
-            let (members, name) = (Arc::clone(&self.members), leader.clone());
-            self.on_raft_thread(async move { members.confirm_leader(&name).await }).await;
-        }
-        Ok(leader)
+    pub fn move_leader(&self, to: Option<String>) -> BoxFuture<'_, Result<String, MemberError>> {
+        Box::pin(async move {
+            let leader = self.transfer(to.clone()).await?;
+            if to.is_none_or(|to| to == leader) {
+                let (members, name) = (Arc::clone(&self.members), leader.clone());
+                self.on_raft_thread(async move { members.confirm_leader(&name).await }).await;
+            }
+            Ok(leader)
+        })
     }
 
     async fn transfer(&self, to: Option<String>) -> Result<String, MemberError> {
@@ -168,15 +173,17 @@ impl Node {
     /// # Errors
     ///
     /// [`MemberError`]; only after `Undecided` may the request have had an effect.
-    pub async fn change_members(
+    pub fn change_members(
         &self,
         change: MemberChange,
         dry_run: bool,
-    ) -> Result<Vec<String>, MemberError> {
-        let node = self.clone();
-        let changed =
-            self.on_raft_thread(async move { node.members.change(&change, dry_run).await });
-        changed.await.unwrap_or(Err(MemberError::NoLeader))
+    ) -> BoxFuture<'_, Result<Vec<String>, MemberError>> {
+        Box::pin(async move {
+            let node = self.clone();
+            let changed =
+                self.on_raft_thread(async move { node.members.change(&change, dry_run).await });
+            changed.await.unwrap_or(Err(MemberError::NoLeader))
+        })
     }
 
     /// Plans a move of keys to a new cluster or out of an old one, and begins it. Works on any
@@ -186,10 +193,12 @@ impl Node {
     ///
     /// [`MemberError`]; only after `Undecided` may the request have had an effect, and the request
     /// can be repeated.
-    pub async fn resize(&self, request: Resize) -> Result<ResizePlan, MemberError> {
-        let keeper = self.map_keeper();
-        let planned = self.on_raft_thread(async move { keeper.resize(&request).await }.boxed());
-        planned.await.unwrap_or(Err(MemberError::NoLeader))
+    pub fn resize(&self, request: Resize) -> BoxFuture<'_, Result<ResizePlan, MemberError>> {
+        Box::pin(async move {
+            let keeper = self.map_keeper();
+            let planned = self.on_raft_thread(async move { keeper.resize(&request).await }.boxed());
+            planned.await.unwrap_or(Err(MemberError::NoLeader))
+        })
     }
 
     /// This replica's copy of the map of the keys, if it has one.
@@ -209,28 +218,30 @@ impl Node {
     /// # Errors
     ///
     /// [`MemberError::Refused`] if there are other members, or the address cannot be taken.
-    pub async fn open_to_peers(
+    pub fn open_to_peers(
         &self,
         listen: Vec<SocketAddr>,
         tls: Option<Arc<PeerTls>>,
         peer: String,
-    ) -> Result<(), MemberError> {
-        let (members, openings) = (Arc::clone(&self.members), self.openings.clone());
-        let opened = self.on_raft_thread(async move {
-            members.check_alone()?;
-            let (done, opened) = oneshot::channel();
-            let opening = Opening { addresses: listen.clone(), tls: tls.clone(), done };
-            let opened = async {
-                openings.send(opening).await.map_err(io::Error::other)?;
-                opened.await.map_err(io::Error::other)?
-            };
-            let refuse =
-                |error| MemberError::Refused(format!("cannot listen on {listen:?}: {error}"));
-            opened.await.map_err(refuse)?;
-            members.replica.channels.set_tls(tls);
-            members.move_to(peer).await
-        });
-        opened.await.unwrap_or(Err(MemberError::NoLeader))
+    ) -> BoxFuture<'_, Result<(), MemberError>> {
+        Box::pin(async move {
+            let (members, openings) = (Arc::clone(&self.members), self.openings.clone());
+            let opened = self.on_raft_thread(async move {
+                members.check_alone()?;
+                let (done, opened) = oneshot::channel();
+                let opening = Opening { addresses: listen.clone(), tls: tls.clone(), done };
+                let opened = async {
+                    openings.send(opening).await.map_err(io::Error::other)?;
+                    opened.await.map_err(io::Error::other)?
+                };
+                let refuse =
+                    |error| MemberError::Refused(format!("cannot listen on {listen:?}: {error}"));
+                opened.await.map_err(refuse)?;
+                members.replica.channels.set_tls(tls);
+                members.move_to(peer).await
+            });
+            opened.await.unwrap_or(Err(MemberError::NoLeader))
+        })
     }
 
     /// The state that this node holds of a cluster whose majority is gone.
@@ -238,11 +249,13 @@ impl Node {
     /// # Errors
     ///
     /// [`MemberError::Refused`] while a majority of the voters answers.
-    pub async fn survivor(&self) -> Result<Survivor, MemberError> {
-        let facts = Arc::clone(self.facts());
-        self.on_raft_thread(async move { survivor::survivor(&facts).await })
-            .await
-            .unwrap_or(Err(MemberError::NoLeader))
+    pub fn survivor(&self) -> BoxFuture<'_, Result<Survivor, MemberError>> {
+        Box::pin(async move {
+            let facts = Arc::clone(self.facts());
+            self.on_raft_thread(async move { survivor::survivor(&facts).await })
+                .await
+                .unwrap_or(Err(MemberError::NoLeader))
+        })
     }
 
     /// Saves the state for a new cluster ([`crate::RecoveryImage::read`]), if a majority is gone.
@@ -251,17 +264,19 @@ impl Node {
     ///
     /// [`MemberError::Refused`] while a majority answers, while another node of the cluster lives
     /// that is not in `discard`, or if the file cannot be written.
-    pub async fn save_survivor(
+    pub fn save_survivor(
         &self,
         file: std::fs::File,
         discard: Vec<String>,
-    ) -> Result<(), MemberError> {
-        let node = self.clone();
-        self.on_raft_thread(async move {
-            survivor::save(node.facts(), &node.offload, file, &discard).await
+    ) -> BoxFuture<'_, Result<(), MemberError>> {
+        Box::pin(async move {
+            let node = self.clone();
+            self.on_raft_thread(async move {
+                survivor::save(node.facts(), &node.offload, file, &discard).await
+            })
+            .await
+            .unwrap_or(Err(MemberError::NoLeader))
         })
-        .await
-        .unwrap_or(Err(MemberError::NoLeader))
     }
 
     /// Transfers leadership if this node leads, and refuses leadership from now on. Call this
@@ -270,12 +285,14 @@ impl Node {
     /// # Errors
     ///
     /// [`MemberError`] if leadership stays here, as it does on a single node.
-    pub async fn give_up_leadership(&self) -> Result<(), MemberError> {
-        self.members.replica.retire();
-        if self.members.replica.leader.current() == Leader::Me {
-            self.transfer(None).await?;
-        }
-        Ok(())
+    pub fn give_up_leadership(&self) -> BoxFuture<'_, Result<(), MemberError>> {
+        Box::pin(async move {
+            self.members.replica.retire();
+            if self.members.replica.leader.current() == Leader::Me {
+                self.transfer(None).await?;
+            }
+            Ok(())
+        })
     }
 
     fn forward(&self) -> Forward {
@@ -295,17 +312,19 @@ impl Node {
     }
 
     /// Stops raft and all tasks of this node.
-    pub async fn halt(&self) {
-        let replica = Arc::clone(&self.members.replica);
-        let stop = Arc::clone(&self.stop);
-        let storage = Arc::clone(&self.storage);
-        let offload = self.offload.clone();
-        self.on_raft_thread(async move {
-            replica.shutdown().await;
-            storage.close(&offload).await;
-            let _ = stop.send(true);
+    pub fn halt(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let replica = Arc::clone(&self.members.replica);
+            let stop = Arc::clone(&self.stop);
+            let storage = Arc::clone(&self.storage);
+            let offload = self.offload.clone();
+            self.on_raft_thread(async move {
+                replica.shutdown().await;
+                storage.close(&offload).await;
+                let _ = stop.send(true);
+            })
+            .await;
         })
-        .await;
     }
 
     /// The handle for client connections.

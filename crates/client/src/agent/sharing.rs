@@ -242,7 +242,7 @@ fn whole_of(views: &[ClusterView], known: Option<u64>) -> Result<Option<u64>, St
     }
 }
 
-/// The map of clusters that all hold their parts of `whole`, unless a node or an agent is too old.
+/// The map of clusters that all hold their parts of `whole`, unless a state is too old.
 fn first_map(views: &[ClusterView], whole: u64) -> Option<KeyMap> {
     let holder = |(number, view): (u16, &ClusterView)| {
         let is_ready = view.part == Some(part_of(views, whole, number))

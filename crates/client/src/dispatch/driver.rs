@@ -38,13 +38,19 @@ enum Slot {
 
 impl Driver {
     /// Drives a dispatcher that hears of its leader from `leader`, until the future is dropped.
-    pub async fn follow(dispatcher: Dispatcher, forward: Forward, leader: LeaderWatch) {
-        let first = stream::iter([leader.current()]);
-        let later = stream::unfold(leader, async |mut leader| {
-            leader.changed().await;
-            Some((leader.current(), leader))
-        });
-        Self::run(dispatcher, forward, first.chain(later).map(Event::Leader).boxed()).await;
+    pub fn follow(
+        dispatcher: Dispatcher,
+        forward: Forward,
+        leader: LeaderWatch,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let first = stream::iter([leader.current()]);
+            let later = stream::unfold(leader, async |mut leader| {
+                leader.changed().await;
+                Some((leader.current(), leader))
+            });
+            Self::run(dispatcher, forward, first.chain(later).map(Event::Leader).boxed()).await;
+        })
     }
 
     /// Runs until the future is dropped.

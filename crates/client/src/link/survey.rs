@@ -8,7 +8,7 @@ use engine::{
     Command, HolderId, JoinAs, KeyMap, MapCommand, Outcome, STATE_VERSION_BASE, Share, Unavailable,
 };
 use futures_util::StreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use transport::pb;
 use transport::peer::channels::Channels;
@@ -36,20 +36,26 @@ impl Survey {
     /// # Errors
     ///
     /// For an operator: why no leader has replied.
-    pub async fn of(channels: &Channels, addresses: &[String]) -> Result<Self, String> {
-        let ask = async |address: String| {
-            let reply = channels
-                .status_at(&address, None, pb::StatusRequest::default(), channels.timing.call())
-                .await;
-            (address, reply.map_err(|status| why(&status)))
-        };
-        let mut replies = BTreeMap::from_iter(join_all(addresses.iter().cloned().map(ask)).await);
-        let newest = replies.values().flatten().max_by_key(|reply| (reply.term, reply.applied));
-        let named = newest.into_iter().flat_map(|reply| &reply.members);
-        let named = named.filter_map(|of| Some(of.member.as_ref()?.peer.clone()));
-        let others: Vec<_> = named.filter(|address| !replies.contains_key(address)).collect();
-        replies.extend(join_all(others.into_iter().map(ask)).await);
-        Self::from_replies(replies)
+    pub fn of<'a>(
+        channels: &'a Channels,
+        addresses: &'a [String],
+    ) -> BoxFuture<'a, Result<Self, String>> {
+        Box::pin(async move {
+            let ask = async |address: String| {
+                let reply = channels
+                    .status_at(&address, None, pb::StatusRequest::default(), channels.timing.call())
+                    .await;
+                (address, reply.map_err(|status| why(&status)))
+            };
+            let mut replies =
+                BTreeMap::from_iter(join_all(addresses.iter().cloned().map(ask)).await);
+            let newest = replies.values().flatten().max_by_key(|reply| (reply.term, reply.applied));
+            let named = newest.into_iter().flat_map(|reply| &reply.members);
+            let named = named.filter_map(|of| Some(of.member.as_ref()?.peer.clone()));
+            let others: Vec<_> = named.filter(|address| !replies.contains_key(address)).collect();
+            replies.extend(join_all(others.into_iter().map(ask)).await);
+            Self::from_replies(replies)
+        })
     }
 
     /// Finds the leader among the replies, or the reasons for their absence, by address.
@@ -144,23 +150,25 @@ impl Survey {
 
 /// The first reply from one of `addresses`, which are all asked at once. A node without a quorum may
 /// be the only one that is cut off, so its reply is the last resort.
-pub async fn first_reply(
-    channels: &Channels,
-    addresses: &[String],
+pub fn first_reply<'a>(
+    channels: &'a Channels,
+    addresses: &'a [String],
     request: pb::StatusRequest,
     limit: Duration,
-) -> Option<pb::StatusReply> {
-    let calls = addresses.iter().map(|it| channels.status_at(it, None, request.clone(), limit));
-    let mut replies: FuturesUnordered<_> = calls.collect();
-    let mut last_resort = None;
-    while let Some(reply) = replies.next().await {
-        // A node that has just started knows no cluster.
-        match reply.ok().filter(|reply| !reply.members.is_empty()) {
-            Some(reply) if !reply.lacks_quorum => return Some(reply),
-            other => last_resort = last_resort.or(other),
+) -> BoxFuture<'a, Option<pb::StatusReply>> {
+    Box::pin(async move {
+        let calls = addresses.iter().map(|it| channels.status_at(it, None, request.clone(), limit));
+        let mut replies: FuturesUnordered<_> = calls.collect();
+        let mut last_resort = None;
+        while let Some(reply) = replies.next().await {
+            // A node that has just started knows no cluster.
+            match reply.ok().filter(|reply| !reply.members.is_empty()) {
+                Some(reply) if !reply.lacks_quorum => return Some(reply),
+                other => last_resort = last_resort.or(other),
+            }
         }
-    }
-    last_resort
+        last_resort
+    })
 }
 
 fn is_up(reply: &pb::StatusReply) -> bool {

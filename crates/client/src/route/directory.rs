@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::{Holder, HolderId, JoinAs, KeyMap, Share};
+use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -42,34 +43,36 @@ impl Directory {
     }
 
     /// Runs until the task is dropped.
-    pub async fn run(mut self) {
-        let unmapped = Notify::new();
-        let restoring =
-            restore_lost_clusters(Arc::clone(&self.router), self.dialer.clone(), &unmapped);
-        let given = self.spare.iter().flat_map(|(link, _)| link.sought.lock().given.clone());
-        let asking = ask_given(
-            Arc::clone(&self.router),
-            self.dialer.clone(),
-            given.collect(),
-            self.fallback.clone(),
-        );
-        let following = async {
-            loop {
-                self.learn_map();
-                self.keep_links();
-                self.publish();
-                if self.links.values().any(|link| link.sought.lock().is_unmapped) {
-                    unmapped.notify_one();
+    pub fn run(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let unmapped = Notify::new();
+            let restoring =
+                restore_lost_clusters(Arc::clone(&self.router), self.dialer.clone(), &unmapped);
+            let given = self.spare.iter().flat_map(|(link, _)| link.sought.lock().given.clone());
+            let asking = ask_given(
+                Arc::clone(&self.router),
+                self.dialer.clone(),
+                given.collect(),
+                self.fallback.clone(),
+            );
+            let following = async {
+                loop {
+                    self.learn_map();
+                    self.keep_links();
+                    self.publish();
+                    if self.links.values().any(|link| link.sought.lock().is_unmapped) {
+                        unmapped.notify_one();
+                    }
+                    let is_quiet =
+                        timeout(self.router.budget, self.router.news.notified()).await.is_err();
+                    // A silent cluster may have been written off, or be at new addresses.
+                    if is_quiet && self.router.outage().is_some() {
+                        self.links.values().for_each(|link| link.refresh());
+                    }
                 }
-                let is_quiet =
-                    timeout(self.router.budget, self.router.news.notified()).await.is_err();
-                // A silent cluster may have been written off, or be at new addresses.
-                if is_quiet && self.router.outage().is_some() {
-                    self.links.values().for_each(|link| link.refresh());
-                }
-            }
-        };
-        tokio::join!(following, restoring, asking);
+            };
+            tokio::join!(following, restoring, asking);
+        })
     }
 
     fn learn_map(&mut self) {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::Applied;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{ClientWriteResult, VoteRequest};
 use openraft::type_config::alias::WatchReceiverOf;
@@ -97,49 +98,60 @@ fn stopped<E>(_: E) -> Stopped {
 impl Replica {
     /// Starts raft on `storage`, with elections disabled. Also returns the sender that publishes
     /// the leader.
-    pub async fn open(
+    pub fn open(
         storage: &Storage,
         network: Network,
         state_machine: StateMachine,
         loading: Loading,
-    ) -> Result<(Self, watch::Sender<Leader>), StartError> {
-        let Network { channels, clock, log, offload, peers, leading, patience, vitals, disk_space } =
-            network.clone();
-        let (id, timing) = (channels.identity.id, channels.timing);
-        let (applied, reader) = state_machine.read_handles();
-        let options = options(&timing)?;
-        // Raft applies the committed entries after the snapshot before it returns.
-        let raft = tokio::select! {
-            biased;
-            raft = Raft::new(id, options, network, log.clone(), state_machine) => raft,
-            never = storage.report_replay(&applied, &loading) => match never {},
-        };
-        let raft = raft.map_err(|error| storage.error(&error))?;
-        let (sender, leader) = LeaderWatch::new(view(&raft).current_leader());
-        let (contact, fatal) = (Arc::new(LeaderContact::new()), FatalSignal::new());
-        let replica = Self {
-            members_changed: watch_members(&raft),
-            raft,
-            peers,
-            leading,
-            patience,
-            vitals,
-            disk_space,
-            is_retiring: AtomicBool::new(false),
-            log,
-            snapshots: storage.disk.as_ref().map(|disk| Arc::clone(&disk.snapshots)),
-            channels,
-            timing,
-            clock,
-            applied,
-            reader,
-            leader,
-            contact,
-            fatal,
-            offload,
-            loading,
-        };
-        Ok((replica, sender))
+    ) -> BoxFuture<'_, Result<(Self, watch::Sender<Leader>), StartError>> {
+        Box::pin(async move {
+            let Network {
+                channels,
+                clock,
+                log,
+                offload,
+                peers,
+                leading,
+                patience,
+                vitals,
+                disk_space,
+            } = network.clone();
+            let (id, timing) = (channels.identity.id, channels.timing);
+            let (applied, reader) = state_machine.read_handles();
+            let options = options(&timing)?;
+            // Raft applies the committed entries after the snapshot before it returns.
+            let raft = tokio::select! {
+                biased;
+                raft = Raft::new(id, options, network, log.clone(), state_machine) => raft,
+                never = storage.report_replay(&applied, &loading) => match never {},
+            };
+            let raft = raft.map_err(|error| storage.error(&error))?;
+            let (sender, leader) = LeaderWatch::new(view(&raft).current_leader());
+            let (contact, fatal) = (Arc::new(LeaderContact::new()), FatalSignal::new());
+            let replica = Self {
+                members_changed: watch_members(&raft),
+                raft,
+                peers,
+                leading,
+                patience,
+                vitals,
+                disk_space,
+                is_retiring: AtomicBool::new(false),
+                log,
+                snapshots: storage.disk.as_ref().map(|disk| Arc::clone(&disk.snapshots)),
+                channels,
+                timing,
+                clock,
+                applied,
+                reader,
+                leader,
+                contact,
+                fatal,
+                offload,
+                loading,
+            };
+            Ok((replica, sender))
+        })
     }
     /// The group as this replica sees it now.
     pub fn view(&self) -> RaftView {
@@ -191,8 +203,13 @@ impl Replica {
     }
 
     /// Forms a new group of these members.
-    pub async fn initialize(&self, members: BTreeMap<ReplicaId, Member>) -> Result<(), String> {
-        self.raft.initialize(members).await.map_err(|error| error.to_string())
+    pub fn initialize(
+        &self,
+        members: BTreeMap<ReplicaId, Member>,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(
+            async move { self.raft.initialize(members).await.map_err(|error| error.to_string()) },
+        )
     }
 
     /// Sets whether raft's own timer may make this replica stand for election. On a leader, that
@@ -315,14 +332,16 @@ impl Replica {
     }
 
     /// A frozen view of this replica's state.
-    pub async fn freeze(&self) -> Result<engine::Frozen, String> {
-        let snapshot = self.raft.get_snapshot().await.map_err(|error| error.to_string())?;
-        match snapshot.map(|snapshot| snapshot.snapshot) {
-            Some(SnapshotData::Frozen(frozen)) => Ok(*frozen),
-            Some(SnapshotData::Restored(..) | SnapshotData::Saved) | None => {
-                Err("the state machine returned no snapshot".to_owned())
+    pub fn freeze(&self) -> BoxFuture<'_, Result<engine::Frozen, String>> {
+        Box::pin(async move {
+            let snapshot = self.raft.get_snapshot().await.map_err(|error| error.to_string())?;
+            match snapshot.map(|snapshot| snapshot.snapshot) {
+                Some(SnapshotData::Frozen(frozen)) => Ok(*frozen),
+                Some(SnapshotData::Restored(..) | SnapshotData::Saved) | None => {
+                    Err("the state machine returned no snapshot".to_owned())
+                }
             }
-        }
+        })
     }
 
     /// The latest send time up to which a quorum has confirmed this leader; `None` if this node
@@ -377,8 +396,10 @@ impl Replica {
     }
 
     /// Stops Raft, and waits until it has stopped.
-    pub async fn shutdown(&self) {
-        let _ = self.raft.shutdown().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _ = self.raft.shutdown().await;
+        })
     }
 }
 

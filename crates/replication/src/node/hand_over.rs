@@ -16,6 +16,7 @@ use std::time::Duration;
 use canary::Canary;
 use consensus::raft::peers::Removal;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use transport::peer::member::ReplicaId;
 
@@ -76,22 +77,24 @@ impl Successors {
 impl Node {
     /// Marks this node as stopping. If its items end with the process, it then waits for a standby or
     /// a learner to become a voter, and calls `on_progress` whenever a copy has advanced.
-    pub async fn hand_over(&self, on_progress: impl Fn() + Send + Sync + 'static) {
-        self.announce_stop();
-        let facts = Arc::clone(self.facts());
-        let wait = async move {
-            let members = &facts.members;
-            if !members.replica.view().voters().contains(&members.identity().id) {
-                members.withdraw_standby().await;
-            } else if members.leaves() {
-                await_successor(&facts, on_progress).await;
+    pub fn hand_over(&self, on_progress: impl Fn() + Send + Sync + 'static) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.announce_stop();
+            let facts = Arc::clone(self.facts());
+            let wait = async move {
+                let members = &facts.members;
+                if !members.replica.view().voters().contains(&members.identity().id) {
+                    members.withdraw_standby().await;
+                } else if members.leaves() {
+                    await_successor(&facts, on_progress).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = self.stopped() => {}
+                _ = self.on_raft_thread(wait.boxed()) => {}
             }
-        };
-        tokio::select! {
-            biased;
-            _ = self.stopped() => {}
-            _ = self.on_raft_thread(wait.boxed()) => {}
-        }
+        })
     }
 
     /// Since when agents can know a voter that stays; `None` if they have always known one, or this

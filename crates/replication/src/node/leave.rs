@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use canary::Canary;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 use transport::env::fatal::Fatal;
 
@@ -27,34 +28,39 @@ impl Node {
     /// # Errors
     ///
     /// [`MemberError::Refused`], also if there is no proof in time.
-    pub async fn ask_to_stop(&self, is_strict: bool) -> Result<Option<String>, MemberError> {
-        let members = &self.members;
-        if members.stops.is_stopping() {
-            return Ok(None);
-        }
-        let id = members.identity().id;
-        members.stops.note_request();
-        let _announced = members.stops.announce(id);
-        let going = if members.identity().on_disk { Going::Stops } else { Going::StopsForGood };
-        let facts = Arc::clone(self.facts());
-        let check = async move {
-            facts.ask_self();
-            if is_strict && has_last_copy(&facts.members) {
-                return Err(last_copy());
+    pub fn ask_to_stop(
+        &self,
+        is_strict: bool,
+    ) -> BoxFuture<'_, Result<Option<String>, MemberError>> {
+        Box::pin(async move {
+            let members = &self.members;
+            if members.stops.is_stopping() {
+                return Ok(None);
             }
-            facts.members.check_stop(id, going).await
-        };
-        let limit = members.replica.timing.stop_check();
-        let begun = Instant::now();
-        let checked = timeout(limit, self.on_raft_thread(check.boxed())).await.ok().flatten();
-        // A proof from before a pause of this process is out of date.
-        let checked = checked.filter(|_| begun.elapsed() < limit);
-        let warning = match checked.unwrap_or_else(|| Err(undecided())) {
-            Err(error) if is_strict || !members.are_on_disk() => return Err(error),
-            checked => checked.err().map(|error| error.to_string()),
-        };
-        self.announce_stop();
-        Ok(warning)
+            let id = members.identity().id;
+            members.stops.note_request();
+            let _announced = members.stops.announce(id);
+            let going = if members.identity().on_disk { Going::Stops } else { Going::StopsForGood };
+            let facts = Arc::clone(self.facts());
+            let check = async move {
+                facts.ask_self();
+                if is_strict && has_last_copy(&facts.members) {
+                    return Err(last_copy());
+                }
+                facts.members.check_stop(id, going).await
+            };
+            let limit = members.replica.timing.stop_check();
+            let begun = Instant::now();
+            let checked = timeout(limit, self.on_raft_thread(check.boxed())).await.ok().flatten();
+            // A proof from before a pause of this process is out of date.
+            let checked = checked.filter(|_| begun.elapsed() < limit);
+            let warning = match checked.unwrap_or_else(|| Err(undecided())) {
+                Err(error) if is_strict || !members.are_on_disk() => return Err(error),
+                checked => checked.err().map(|error| error.to_string()),
+            };
+            self.announce_stop();
+            Ok(warning)
+        })
     }
 
     /// Marks this node as stopping without a check, so that no other stop counts on it.
@@ -67,51 +73,56 @@ impl Node {
     ///
     /// Several nodes may leave at the same moment, the leader among them. So a refusal is not
     /// final.
-    pub async fn leave(&self) {
-        self.client.parts.writer.batcher.drain();
-        let identity = self.members.identity();
-        let is_removed = *self.state.borrow() == NodeState::Dead(Fatal::Removed);
-        if is_removed || identity.on_disk {
-            return;
-        }
-        let mut refusal = "there was no answer in time".to_owned();
-        let leave = async {
-            while 1 < self.view().voters.len() || self.view().learners.contains(&identity.id) {
-                match self.change_members(MemberChange::Leave { id: identity.id }, false).await {
-                    Ok(_) | Err(MemberError::Unknown(_)) => return true,
-                    Err(error) => refusal = error.to_string(),
-                }
-                if Canary::LeaverGivesUp.is_planted() {
-                    return false;
-                }
-                sleep(LEAVE_AGAIN).await;
+    pub fn leave(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.client.parts.writer.batcher.drain();
+            let identity = self.members.identity();
+            let is_removed = *self.state.borrow() == NodeState::Dead(Fatal::Removed);
+            if is_removed || identity.on_disk {
+                return;
             }
-            false
-        };
-        let has_left = tokio::select! {
-            biased;
-            has_left = leave => has_left,
-            // The reply to the request that has succeeded may be lost.
-            fatal = self.stopped() => fatal == Fatal::Removed,
-            () = self.hold_quorum() => false,
-        };
-        let replica = &self.members.replica;
-        let voters = self.view().voters;
-        if has_left {
-            tracing::info!("left the cluster");
-        } else if !voters.contains(&identity.id) || !replica.peers.has_others(identity.id) {
-            // A node that was always alone stops as silently as memcached.
-        } else if voters.len() == 1 {
-            let items = replica.reader.stats().items;
-            tracing::warn!(
-                items,
-                "this was the last voter, and it has no disk: the items are gone"
-            );
-        } else if Outlook::of(&self.members).staying != 0 {
-            tracing::info!("this node keeps its vote: {refusal}");
-        } else {
-            tracing::warn!("no other voter answers and stays: unless one does, the items are gone");
-        }
+            let mut refusal = "there was no answer in time".to_owned();
+            let leave = async {
+                while 1 < self.view().voters.len() || self.view().learners.contains(&identity.id) {
+                    match self.change_members(MemberChange::Leave { id: identity.id }, false).await
+                    {
+                        Ok(_) | Err(MemberError::Unknown(_)) => return true,
+                        Err(error) => refusal = error.to_string(),
+                    }
+                    if Canary::LeaverGivesUp.is_planted() {
+                        return false;
+                    }
+                    sleep(LEAVE_AGAIN).await;
+                }
+                false
+            };
+            let has_left = tokio::select! {
+                biased;
+                has_left = leave => has_left,
+                // The reply to the request that has succeeded may be lost.
+                fatal = self.stopped() => fatal == Fatal::Removed,
+                () = self.hold_quorum() => false,
+            };
+            let replica = &self.members.replica;
+            let voters = self.view().voters;
+            if has_left {
+                tracing::info!("left the cluster");
+            } else if !voters.contains(&identity.id) || !replica.peers.has_others(identity.id) {
+                // A node that was always alone stops as silently as memcached.
+            } else if voters.len() == 1 {
+                let items = replica.reader.stats().items;
+                tracing::warn!(
+                    items,
+                    "this was the last voter, and it has no disk: the items are gone"
+                );
+            } else if Outlook::of(&self.members).staying != 0 {
+                tracing::info!("this node keeps its vote: {refusal}");
+            } else {
+                tracing::warn!(
+                    "no other voter answers and stays: unless one does, the items are gone"
+                );
+            }
+        })
     }
 
     /// Resolves when the attempts to leave have lasted long enough. They go on for longer if the

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
 use crate::node::Node;
@@ -27,13 +28,15 @@ impl Node {
 
     /// Resolves once this former standby is a voter too many, and the others can do without it. It
     /// counts as stopping from then on.
-    pub async fn displaced(&self) {
-        let replica = &self.members.replica;
-        let surplus = || Some(replica.peers.get(replica.view().leader()?).said?.surplus);
-        let is_surplus = || surplus() == Some(self.members.identity().id);
-        while !is_surplus() || self.ask_to_stop(true).await.is_err() {
-            sleep(LOOK_EVERY).await;
-        }
+    pub fn displaced(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let replica = &self.members.replica;
+            let surplus = || Some(replica.peers.get(replica.view().leader()?).said?.surplus);
+            let is_surplus = || surplus() == Some(self.members.identity().id);
+            while !is_surplus() || self.ask_to_stop(true).await.is_err() {
+                sleep(LOOK_EVERY).await;
+            }
+        })
     }
 }
 

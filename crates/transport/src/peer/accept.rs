@@ -181,28 +181,30 @@ impl PeerAcceptor {
     }
 
     /// Runs until dropped, whatever the system or the peers do.
-    pub async fn run(mut self) {
-        loop {
-            tokio::select! {
-                accepted = self.listener.accept() => match accepted {
-                    Ok((stream, address)) => self.await_first_byte(stream, address),
-                    Err(error) => {
-                        // The likely cause is a temporary lack of file descriptors. Retrying at
-                        // once would only take time from heartbeats.
-                        let refusals = &self.refusals;
-                        refusals.log(RefusalKind::Accept, format_args!("cannot accept peers: {error}"));
-                        sleep(ACCEPT_PAUSE).await;
+    pub fn run(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::select! {
+                    accepted = self.listener.accept() => match accepted {
+                        Ok((stream, address)) => self.await_first_byte(stream, address),
+                        Err(error) => {
+                            // The likely cause is a temporary lack of file descriptors. Retrying at
+                            // once would only take time from heartbeats.
+                            let refusals = &self.refusals;
+                            refusals.log(RefusalKind::Accept, format_args!("cannot accept peers: {error}"));
+                            sleep(ACCEPT_PAUSE).await;
+                        }
+                    },
+                    Some(opened) = self.silent.next() => opened.into_iter().for_each(|it| self.begin(it)),
+                    Some(()) = self.of_nodes.next() => {}
+                    Some(()) = self.of_agents.next() => {}
+                    Some(Opening { addresses, tls, done }) = self.openings.recv() => {
+                        // The caller may have gone.
+                        let _ = done.send(self.open(&addresses, tls));
                     }
-                },
-                Some(opened) = self.silent.next() => opened.into_iter().for_each(|it| self.begin(it)),
-                Some(()) = self.of_nodes.next() => {}
-                Some(()) = self.of_agents.next() => {}
-                Some(Opening { addresses, tls, done }) = self.openings.recv() => {
-                    // The caller may have gone.
-                    let _ = done.send(self.open(&addresses, tls));
                 }
             }
-        }
+        })
     }
 
     fn open(&mut self, addresses: &[SocketAddr], tls: Option<Arc<PeerTls>>) -> io::Result<()> {

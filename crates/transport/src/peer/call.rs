@@ -47,9 +47,7 @@ impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> 
         peer: Channel,
         requests: Request<impl Stream<Item = Q> + Send + 'static>,
     ) -> Result<R, Status> {
-        let (mut client, path) = (ready(peer).await?, PathAndQuery::from_static(self.path));
-        let reply = client.client_streaming(requests.map(encoded), path, AsBytes).await?;
-        decode(reply.into_inner())
+        decode(ask(peer, self.path, requests.map(encoded)).await?.into_inner())
     }
 
     /// Sends requests, and returns the replies as they come.
@@ -58,9 +56,7 @@ impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> 
         peer: Channel,
         requests: Request<impl Stream<Item = Q> + Send + 'static>,
     ) -> Result<Response<Messages<R>>, Status> {
-        let mut client = ready(peer).await?.max_decoding_message_size(usize::MAX);
-        let path = PathAndQuery::from_static(self.path);
-        Ok(client.streaming(requests.map(encoded), path, AsBytes).await?.map(Messages::new))
+        Ok(open(peer, self.path, requests.map(encoded)).await?.map(Messages::new))
     }
 
     /// Replies to the one message of a request, if it is no longer than `len_max`.
@@ -83,7 +79,7 @@ impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> 
             }
             .boxed()
         };
-        server(len_max).unary(Answer(&reply), request).await
+        Answer(&reply).serve(request, len_max).await
     }
 
     /// Replies to many messages of a request, each no longer than `len_max`.
@@ -102,9 +98,28 @@ impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> 
             let encoded = |replies: S| replies.map(|reply| reply.map(Outgoing::new)).boxed();
             replies.map_ok(move |replies| replies.map(encoded)).boxed()
         };
-        server(len_max).streaming(AnswerAll(&reply), request).await
+        AnswerAll(&reply).serve(request, len_max).await
     }
 }
+
+fn ask(peer: Channel, path: &'static str, requests: Outgoings) -> Replying<'static, Bytes> {
+    let path = PathAndQuery::from_static(path);
+    Box::pin(async { ready(peer).await?.client_streaming(requests, path, AsBytes).await })
+}
+
+fn open(
+    peer: Channel,
+    path: &'static str,
+    requests: Outgoings,
+) -> Replying<'static, Streaming<Bytes>> {
+    let path = PathAndQuery::from_static(path);
+    Box::pin(async {
+        let mut client = ready(peer).await?.max_decoding_message_size(usize::MAX);
+        client.streaming(requests, path, AsBytes).await
+    })
+}
+
+type Outgoings = Request<BoxStream<'static, Outgoing>>;
 
 async fn ready(peer: Channel) -> Result<tonic::client::Grpc<Channel>, Status> {
     let mut client = tonic::client::Grpc::new(peer);
@@ -233,6 +248,14 @@ struct Answer<'a>(&'a (dyn Fn(Request<Bytes>) -> Replying<'a, Outgoing> + Send +
 
 type Replying<'a, R> = BoxFuture<'a, Result<Response<R>, Status>>;
 
+impl<'a> Answer<'a> {
+    fn serve(self, request: http::Request<Body>, len_max: usize) -> Responding<'a> {
+        Box::pin(async move { server(len_max).unary(self, request).await })
+    }
+}
+
+type Responding<'a> = BoxFuture<'a, http::Response<Body>>;
+
 impl<'a> UnaryService<Bytes> for Answer<'a> {
     type Response = Outgoing;
     type Future = Replying<'a, Outgoing>;
@@ -248,6 +271,12 @@ struct AnswerAll<'a>(
 );
 
 type Replies = BoxStream<'static, Result<Outgoing, Status>>;
+
+impl<'a> AnswerAll<'a> {
+    fn serve(self, request: http::Request<Body>, len_max: usize) -> Responding<'a> {
+        Box::pin(async move { server(len_max).streaming(self, request).await })
+    }
+}
 
 impl<'a> StreamingService<Bytes> for AnswerAll<'a> {
     type Response = Outgoing;

@@ -220,9 +220,7 @@ impl<'a> Order<'a> {
         let reply =
             http::post(address, route_of(self.action), &request.to_string(), PLAN_LIMIT).await?;
         if reply.status == NOT_FOUND && reply.error().is_none_or(|why| why == "unknown path") {
-            let why = format!(
-                "{address} is an agent, or a node of an older version: ask another node with --admin"
-            );
+            let why = format!("{address} is an agent: ask a node with --admin");
             return Ok((Exit::Unsafe, json!({ "error": why })));
         }
         Ok(read(&reply))
