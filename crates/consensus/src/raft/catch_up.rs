@@ -138,14 +138,15 @@ impl Rate {
         }
     }
 
-    /// Makes room for further copies, and returns whether there are any.
+    /// Makes room for further copies, or takes it back: each attempt to reach a dead replica counts
+    /// as one for a moment. Returns whether their number has changed.
     fn share_among(&mut self, sharers: u64) -> bool {
         let before = std::mem::replace(&mut self.sharers, sharers);
-        let least = self.floor.bytes_per_second / sharers;
-        if before < sharers {
+        if before != sharers {
+            let least = self.floor.bytes_per_second / sharers;
             self.bytes_per_second = (self.bytes_per_second * before / sharers).max(least);
         }
-        before < sharers
+        before != sharers
     }
 
     /// The bytes per second that this copy sends even into a queue. Copies share the floor, because
@@ -251,8 +252,8 @@ impl CatchUps {
             let is_learner = view.learners().any(|learner| learner == id);
             self.peers.edit(id, |Record { catch_up: pace, .. }| {
                 pace.is_learner = is_learner;
-                let has_yielded = pace.rate.as_mut().is_some_and(|rate| rate.share_among(sharers));
-                if has_yielded || !commits && !is_learner {
+                let has_changed = pace.rate.as_mut().is_some_and(|rate| rate.share_among(sharers));
+                if has_changed || !commits && !is_learner {
                     pace.set_throttle(commits);
                 }
             });
@@ -486,6 +487,13 @@ mod tests {
             all.pace_writers(&view, 10 * MB);
             assert_eq!(all.write_rate() != 0, is_slowed, "{case}");
         }
+    }
+
+    #[test]
+    fn attempts_that_fail_at_once_do_not_slow_a_copy() {
+        let mut rate = Rate { bytes_per_second: 64 * MB, ..Rate::new(Floor::OF_LOG) };
+        assert!([2, 1, 2, 1].into_iter().all(|sharers| rate.share_among(sharers)));
+        assert_eq!(rate.bytes_per_second, 64 * MB);
     }
 
     #[test]
