@@ -16,6 +16,8 @@ use cluster_tests::{Fleet, alone, in_parallel, wait_for};
 
 use crate::state_versions::wait_raised;
 
+type Check = fn(&Path) -> Result<()>;
+
 /// `RECORD=COMMIT` first adds the archive of that release.
 #[test]
 #[ignore = "run by tests/run"]
@@ -26,7 +28,7 @@ fn the_data_of_every_release_opens() -> Result<()> {
     }
     let archives = archives()?;
     ensure!(6 <= archives.len(), "releases are missing: {archives:?}");
-    let checks: [(_, fn(&Path) -> Result<()>); _] = [
+    let checks: [(_, Check); _] = [
         ("recovery", recover_and_restore),
         ("cluster", open_cluster),
         ("unfinished", open_cluster),

@@ -115,7 +115,10 @@ fn start_empty(ground: &Ground<'_>, node: usize) -> Result<()> {
 
 fn wipe(ground: &Ground<'_>, node: usize) -> Result<()> {
     let dir = ground.data_dir(node);
-    Ok(dir.exists().then(|| fs::remove_dir_all(dir)).unwrap_or(Ok(()))?)
+    if dir.exists() {
+        fs::remove_dir_all(dir)?;
+    }
+    Ok(())
 }
 
 const SOON: Duration = Duration::from_secs(30);
