@@ -45,7 +45,7 @@ pub struct CatchUps {
 
 /// The part of a follower's record that concerns its catch-up.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Pace {
+pub(super) struct CopyPace {
     throttle: Arc<Throttle>,
     /// The rate is kept for a while, because the log follows the snapshot.
     rate: Option<Rate>,
@@ -201,7 +201,7 @@ impl Rate {
     }
 }
 
-impl Pace {
+impl CopyPace {
     fn set_throttle(&self, commits: bool) {
         let applies = self.under_way != 0 && (commits || self.is_learner);
         self.throttle.set(self.rate.as_ref().filter(|_| applies).map(|it| it.bytes_per_second));
@@ -313,7 +313,9 @@ impl CatchUps {
         }
         let (appended, commits) = (appended(), self.commits());
         self.peers.edit(target, |record| {
-            if let Pace { throttle, rate: Some(rate), under_way: 1.., .. } = &mut record.catch_up {
+            if let CopyPace { throttle, rate: Some(rate), under_way: 1.., .. } =
+                &mut record.catch_up
+            {
                 rate.count_writes(appended);
                 rate.hear(round_trip, self.timing.heartbeat / 16, throttle.has_held_back());
                 record.catch_up.set_throttle(commits);

@@ -9,7 +9,7 @@ use transport::peer::member::{Member, ReplicaId};
 use transport::timing::micros;
 
 use super::reach::{Event, Reach};
-use crate::raft::catch_up::Pace;
+use crate::raft::catch_up::CopyPace;
 use crate::raft::types::LeaderId;
 
 /// What is known of one member.
@@ -45,7 +45,7 @@ pub struct Record {
     pub(in crate::raft) streams: usize,
     /// The leader whose stream to it broke before the first answer.
     pub(in crate::raft) broken: Option<LeaderId>,
-    pub(in crate::raft) catch_up: Pace,
+    pub(in crate::raft) catch_up: CopyPace,
     /// The index of the last snapshot that was sent to it, or is on its way.
     pub snapshot_index: u64,
 }
