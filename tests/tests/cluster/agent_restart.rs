@@ -104,28 +104,6 @@ fn large(port: u16, stop: &AtomicBool) -> Result<u64> {
 
 #[test]
 #[ignore = "run by tests/run"]
-fn a_login_is_passed_on_and_so_is_its_absence() -> Result<()> {
-    let _alone = alone();
-    let cluster = Cluster::start(3)?;
-    let users = cluster.dir().join("users");
-    std::fs::write(&users, "shop:secret\n")?;
-    let options = format!("-Y {}", users.display());
-    let mut agent = Agent::start(&cluster.peers(1), cluster.dir(), &options)?;
-    let mut user = TextClient::connect(agent.port())?;
-    let mut stranger = TextClient::connect(agent.port())?;
-    user.set("login", 0, 0, b"shop secret")?;
-    user.set("session", 0, 0, b"here")?;
-    ensure!(stranger.get("session").is_err(), "served without a login");
-    agent.take_over()?;
-    ensure!(user.get("session")?.is_some(), "the session is gone");
-    stranger.send(b"get session\r\n")?;
-    let line = stranger.line()?;
-    ensure!(line.starts_with("CLIENT_ERROR unauthenticated"), "without a login: {line}");
-    cluster.finish()
-}
-
-#[test]
-#[ignore = "run by tests/run"]
 fn a_unix_socket_keeps_its_file_and_its_clients() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -165,7 +143,7 @@ fn an_agent_that_misses_the_cluster_leaves_the_old_one_in_place() -> Result<()> 
 
 #[test]
 #[ignore = "run by tests/run"]
-fn a_removed_user_and_an_old_password_lose_their_connections() -> Result<()> {
+fn only_a_login_that_is_still_valid_is_passed_on() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(1)?;
     let users = cluster.dir().join("users");
@@ -178,8 +156,17 @@ fn a_removed_user_and_an_old_password_lose_their_connections() -> Result<()> {
         client.set("login", 0, 0, login.as_bytes())?;
         clients.push((login, client));
     }
+    let mut stranger = TextClient::connect(agent.port())?;
+    ensure!(stranger.get("session").is_err(), "served without a login");
+    cluster.store(0, b"here")?;
     // The user must still be known after a restart that changes nothing.
     agent.take_over()?;
+    for (login, client) in &mut clients {
+        ensure!(client.get("session")?.is_some(), "`{login}` misses the session");
+    }
+    stranger.send(b"get session\r\n")?;
+    let line = stranger.line()?;
+    ensure!(line.starts_with("CLIENT_ERROR unauthenticated"), "without a login: {line}");
     std::fs::write(&users, "changes:new\nstays:a\n")?;
     agent.take_over()?;
     for (login, mut client) in clients {

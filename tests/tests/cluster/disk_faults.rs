@@ -6,10 +6,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    ClientError, Cluster, ClusterOptions, Durability, Figures, FileSystem, LoopDisk, Rng, Strace,
-    TextClient, Writers, alone, count, lacks, skip, wait_for,
+    ClientError, Cluster, Durability, Figures, FileSystem, LoopDisk, Rng, Strace, TextClient,
+    Writers, alone, count, lacks, skip, wait_for,
 };
 
+use crate::kill_all::start_on;
 use crate::operators_day::Page;
 
 /// Method: under load, every later sync of one node fails. The node must exit with status 1 and
@@ -22,7 +23,7 @@ fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
     if lacks("strace") {
         return Ok(());
     }
-    let cluster = start(Vec::new())?;
+    let cluster = start_on(Durability::Fsync, &[])?;
     let writers = Writers::new(cluster.client_ports());
     let mut ends = Figures::default();
     writers.during("w", || {
@@ -69,7 +70,7 @@ fn a_follower_with_a_slow_disk_is_not_noticed() -> Result<()> {
     if lacks("strace") {
         return Ok(());
     }
-    let cluster = start(Vec::new())?;
+    let cluster = start_on(Durability::Fsync, &[])?;
     let leader = cluster.leader()?;
     let slow = (leader + 1) % cluster.nodes();
     let others: Vec<_> = (0..cluster.nodes()).filter(|node| *node != slow).collect();
@@ -98,7 +99,7 @@ fn a_leader_with_a_slow_disk_does_not_hold_everybody_up() -> Result<()> {
     if lacks("strace") {
         return Ok(());
     }
-    let cluster = start(Vec::new())?;
+    let cluster = start_on(Durability::Fsync, &[])?;
     let slow = cluster.leader()?;
     let others: Vec<_> = (0..cluster.nodes()).filter(|node| *node != slow).collect();
     let before = latencies(&cluster, &others)?;
@@ -156,7 +157,7 @@ fn one_full_disk_is_not_noticed() -> Result<()> {
     let _alone = alone();
     let world = tempfile::Builder::new().prefix("full-disk-").tempdir()?;
     let Some(disks) = disks(world.path(), 1)? else { return Ok(()) };
-    let cluster = start(disks.iter().map(|disk| disk.path().join("data")).collect())?;
+    let cluster = start_on(Durability::Fsync, &disks)?;
     let [disk] = disks.as_slice() else { anyhow::bail!("one disk") };
     println!("disks with space:         {}", flood(&cluster)?);
     for leads in [false, true] {
@@ -208,7 +209,7 @@ fn full_disks_everywhere_lose_nothing() -> Result<()> {
     let _alone = alone();
     let world = tempfile::Builder::new().prefix("full-disk-").tempdir()?;
     let Some(disks) = disks(world.path(), 3)? else { return Ok(()) };
-    let cluster = start(disks.iter().map(|disk| disk.path().join("data")).collect())?;
+    let cluster = start_on(Durability::Fsync, &disks)?;
     let mut clients = (0..cluster.nodes())
         .map(|node| TextClient::connect(cluster.client_port(node)))
         .collect::<Result<Vec<_>, _>>()?;
@@ -287,11 +288,6 @@ fn disks(dir: &std::path::Path, count: usize) -> Result<Option<Vec<LoopDisk>>> {
             Ok(None)
         }
     }
-}
-
-fn start(data_dirs: Vec<std::path::PathBuf>) -> Result<Cluster> {
-    let data = Some(Durability::Fsync);
-    Cluster::start_with(ClusterOptions { data, data_dirs, ..ClusterOptions::default() })
 }
 
 const HEALTHY_WITHIN: Duration = Duration::from_secs(30);

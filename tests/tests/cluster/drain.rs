@@ -125,24 +125,30 @@ fn all_nodes_with_data_directories_can_be_drained() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: two nodes have data directories, the third is in memory, and the first is killed.
-/// Neither survivor may be drained, because the quorum depends on a node that a restart would leave
-/// empty.
+/// Method: two nodes or none have data directories, the rest are in memory, and the first is killed.
+/// Neither survivor may be drained without `--force`, because the quorum depends on a node that a
+/// restart would leave empty.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_node_in_memory_keeps_its_quorum() -> Result<()> {
     let _alone = alone();
-    let fleet = Fleet::new(3)?;
-    (0..2).try_for_each(|node| fleet.start(node, &on_disk(&fleet, node)))?;
-    fleet.start(2, &fleet.join(3))?;
-    fleet.wait_members(&[0, 1, 2], SOON)?;
-    fleet.store(0, b"alice")?;
-    fleet.kill(0)?;
-    for node in [1, 2] {
-        wait_for("a refusal", SOON, || fleet.drain(node, "")?.check(4, "would lose the quorum"))?;
+    for disks in [2, 0] {
+        let fleet = Fleet::new(3)?;
+        (0..disks).try_for_each(|node| fleet.start(node, &on_disk(&fleet, node)))?;
+        (disks..3).try_for_each(|node| fleet.start(node, &fleet.join(3)))?;
+        fleet.wait_members(&[0, 1, 2], SOON)?;
+        fleet.store(0, b"alice")?;
+        fleet.kill(0)?;
+        for node in [1, 2] {
+            wait_for("a refusal", SOON, || {
+                fleet.drain(node, "")?.check(4, "would lose the quorum")
+            })?;
+        }
+        fleet.expect(&[1, 2], b"alice")?;
+        fleet.drain(1, "--force")?.check(0, "stopped")?;
+        fleet.finish()?;
     }
-    fleet.expect(&[1, 2], b"alice")?;
-    fleet.finish()
+    Ok(())
 }
 
 fn on_disk(fleet: &Fleet, node: usize) -> String {

@@ -151,64 +151,6 @@ fn a_renamed_node_takes_its_old_place() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: of three nodes with disks two die, and an operator runs `member recover` on the third.
-/// Then the two restart with their old files. They are a quorum of the old cluster, but must join
-/// the new one.
-#[test]
-#[ignore = "run by tests/run"]
-fn a_cluster_that_was_succeeded_never_serves_again() -> Result<()> {
-    let fleet = Fleet::new(3)?;
-    let start = |node: usize| {
-        let dir = fleet.dir().join(fleet.name(node));
-        fleet.start(node, &format!("{} --data-dir {}", fleet.join(3), dir.display()))
-    };
-    (0..3).try_for_each(start)?;
-    fleet.wait_members(&[0, 1, 2], SOON)?;
-    fleet.store(0, b"old")?;
-    fleet.kill(1)?;
-    fleet.kill(2)?;
-    let recover = "recover --from n1 --yes-some-writes-may-be-lost";
-    wait_for("the loss to be seen", SOON, || fleet.member(0, recover)?.check(0, "n1"))?;
-    fleet.wait_members(&[0], SOON)?;
-    fleet.store(0, b"new")?;
-    start(1)?;
-    start(2)?;
-    fleet.wait_members(&[0, 1, 2], SOON)?;
-    fleet.expect(&[0, 1, 2], b"new")?;
-    ensure!(fleet.log(1).contains("old files moved to"), "{}", fleet.log(1));
-    fleet.finish()
-}
-
-/// Method: two nodes join a first one that has no disk and lists only itself; then it is killed and
-/// started again with its own command, as a supervisor does.
-#[test]
-#[ignore = "run by tests/run"]
-fn a_first_node_that_has_forgotten_all_is_called_back() -> Result<()> {
-    let fleet = Fleet::new(3)?;
-    (0..3).try_for_each(|node| fleet.start(node, &fleet.join(1)))?;
-    fleet.wait_members(&[0, 1, 2], SOON)?;
-    fleet.store(0, b"alice")?;
-    fleet.kill(0)?;
-    fleet.start(0, &fleet.join(1))?;
-    fleet.wait_members(&[0, 1, 2], SOON)?;
-    fleet.expect(&[0, 1, 2], b"alice")?;
-    fleet.finish()
-}
-
-/// Method: with one of three dead, the next is drained, as a playbook does that does not wait.
-#[test]
-#[ignore = "run by tests/run"]
-fn drain_does_not_end_the_quorum_without_a_word() -> Result<()> {
-    let fleet = Fleet::new(3)?;
-    fleet.form(3)?;
-    fleet.store(0, b"alice")?;
-    fleet.kill(0)?;
-    wait_for("a refusal", SOON, || fleet.drain(1, "")?.check(4, "would lose the quorum"))?;
-    fleet.expect(&[1, 2], b"alice")?;
-    fleet.drain(1, "--force")?.check(0, "stopped")?;
-    fleet.finish()
-}
-
 /// Method: another user of the machine tries to join a node, and to drain one. The test needs root.
 #[test]
 #[ignore = "run by tests/run"]

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{
-    Cluster, ClusterOptions, Durability, Figures, Rng, Store, TextClient, Writers, alone, count,
-    millis, quick, seed, wait_for,
+    Cluster, ClusterOptions, Durability, Figures, LoopDisk, Rng, Store, TextClient, Writers, alone,
+    count, millis, quick, seed, wait_for,
 };
 
 /// An item with a short life; memcached's seconds are whole, so its end is known to a second.
@@ -20,24 +20,28 @@ struct Mortal {
 #[test]
 #[ignore = "run by tests/run"]
 fn nothing_acknowledged_is_lost_with_fsync() -> Result<()> {
-    kill_all_again_and_again(Durability::Fsync)
+    let _alone = alone();
+    kill_all_again_and_again(Durability::Fsync, &[], count("ROUNDS", 8, 3))
 }
 
 #[test]
 #[ignore = "run by tests/run"]
 fn nothing_acknowledged_is_lost_with_os() -> Result<()> {
-    kill_all_again_and_again(Durability::Os)
+    let _alone = alone();
+    kill_all_again_and_again(Durability::Os, &[], count("ROUNDS", 8, 3))
 }
 
 /// Method: in each round all nodes get SIGKILL at once, under write load. After the restart, and
 /// before writes resume, every acknowledged write of all rounds is read through every node, and the
 /// digests must agree. A cas unique from before the kill must be good for exactly one `cas`.
-/// Short-lived items of all rounds must expire on time.
-fn kill_all_again_and_again(durability: Durability) -> Result<()> {
-    let _alone = alone();
-    let rounds = count("ROUNDS", 8, 3);
+/// Short-lived items of all rounds must expire on time. Any `disks` lose power at each kill.
+pub(crate) fn kill_all_again_and_again(
+    durability: Durability,
+    disks: &[LoopDisk],
+    rounds: u64,
+) -> Result<()> {
     let mut rng = Rng::new(seed());
-    let cluster = start(durability, "")?;
+    let cluster = start_on(durability, disks)?;
     let writers = Writers::new(cluster.client_ports());
     let mut mortals = Vec::new();
     let (mut serving, mut keys) = (Figures::default(), 0);
@@ -52,8 +56,10 @@ fn kill_all_again_and_again(durability: Durability) -> Result<()> {
             mortals.push(Mortal::store(&mut client, format!("mortal-{round}"))?);
             writers.wait_more(rng.below(200))?;
             writers.all_down();
-            cluster.kill_all()
+            cluster.kill_all()?;
+            disks.iter().try_for_each(LoopDisk::cut)
         })?;
+        disks.iter().try_for_each(LoopDisk::power_up)?;
 
         let restarted_at = Instant::now();
         restart_and_wait(&cluster)?;
@@ -129,7 +135,7 @@ fn a_ttl_goes_on_while_all_are_down() -> Result<()> {
     let _alone = alone();
     let both = [Durability::Fsync, Durability::Os];
     for durability in both.into_iter().take(if quick() { 1 } else { 2 }) {
-        let cluster = start(durability, "")?;
+        let cluster = start_on(durability, &[])?;
         let mut client = TextClient::connect(cluster.client_port(0))?;
         let issued_at = Instant::now();
         client.set("dies-meanwhile", 0, 2, b"x")?;
@@ -171,7 +177,8 @@ fn a_ttl_goes_on_while_all_are_down() -> Result<()> {
 fn a_hundred_megabytes_are_served_after_a_restart() -> Result<()> {
     let _alone = alone();
     let mut figures = Figures::default();
-    let cluster = start(Durability::Fsync, "-m 400")?;
+    let (data, args) = (Some(Durability::Fsync), "-m 400".to_owned());
+    let cluster = Cluster::start_with(ClusterOptions { data, args, ..Default::default() })?;
     fill(cluster.client_port(0))?;
     cluster.wait_equal(HEALTHY_WITHIN)?;
     for round in 0..count("RESTARTS", 3, 1) {
@@ -215,10 +222,10 @@ fn name(item: usize) -> String {
     format!("item-{item}")
 }
 
-fn start(durability: Durability, args: &str) -> Result<Cluster> {
-    let args = args.to_owned();
-    let options = ClusterOptions { data: Some(durability), args, ..ClusterOptions::default() };
-    Cluster::start_with(options)
+/// Starts three nodes, the first of which have their data directories on `disks`.
+pub(crate) fn start_on(durability: Durability, disks: &[LoopDisk]) -> Result<Cluster> {
+    let data_dirs = disks.iter().map(|disk| disk.path().join("data")).collect();
+    Cluster::start_with(ClusterOptions { data: Some(durability), data_dirs, ..Default::default() })
 }
 
 fn restart_and_wait(cluster: &Cluster) -> Result<()> {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Durability, Writers, alone, binary, last_release,
-    previous_binary, wait_for,
+    Agent, Cluster, ClusterOptions, Durability, TextClient, Writers, alone, binary, last_release,
+    previous_binary, wait_for, while_clicking,
 };
 
 use crate::follower_snapshot::{outgrow_the_log, snapshots_received};
-use crate::rolling::replace;
+use crate::rolling::{check_items, replace, store_items};
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -24,7 +24,7 @@ fn both_versions_lead_and_follow_with_disks() -> Result<()> {
     upgrade_and_roll_back(Some(Durability::Fsync))
 }
 
-/// Method: clients write and read through an agent of each version, and any error fails the test.
+/// Method: clients write, read and count through an agent of each version, and no request may fail.
 /// A cluster of the release is upgraded node by node, and then rolled back. On the way, each version
 /// has the majority once, and [`Mixed::exercise`] runs. At the end every write is read.
 fn upgrade_and_roll_back(data: Option<Durability>) -> Result<()> {
@@ -35,17 +35,21 @@ fn upgrade_and_roll_back(data: Option<Durability>) -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions { data, binary, ..Default::default() })?;
     let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
     let old_agent = Agent::start_as(old, &cluster.peers(3), cluster.dir(), "")?;
-    let writers = Writers::new(vec![agent.port(), old_agent.port()]);
-    writers.during("w", || {
+    let ports = [agent.port(), old_agent.port()];
+    let (writers, stored) = (Writers::new(ports.into()), store_items(old_agent.port())?);
+    let play = || {
         for runs @ [first, _] in [[new, old], [old, new]] {
             let has_disks = data.is_some();
             let mixed = Mixed { cluster: &cluster, writers: &writers, has_disks, runs };
             mixed.replace(0, first)?;
             mixed.exercise().with_context(|| format!("n1 alone runs {first:?}"))?;
             (1..3).try_for_each(|node| mixed.replace(node, first))?;
+            ports.into_iter().try_for_each(|port| check_items(port, &stored))?;
         }
         Ok(())
-    })?;
+    };
+    let clients = [TextClient::connect(agent.port())?, TextClient::connect(old_agent.port())?];
+    while_clicking(clients, || writers.during("w", play))?;
     cluster.wait_equal(SOON)?;
     println!("{} writes verified", writers.verify()?);
     cluster.finish()

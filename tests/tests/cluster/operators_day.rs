@@ -70,8 +70,14 @@ fn two_of_three_are_down() -> Result<()> {
     page.check_status(&fleet, 0)?;
     // The flag replaces the confirmation prompt, because there is no terminal.
     fleet.member(0, "recover --from n1 --yes-some-writes-may-be-lost")?.check(0, "n1")?;
+    fleet.wait_members(&[0], SOON)?;
+    fleet.expect(&[0], b"alice")?;
+    fleet.store(0, b"new")?;
+    // With their old files, these two are a quorum of the old cluster, but must join the new one.
     (1..3).try_for_each(|node| start(&fleet, node, &data))?;
-    whole(&fleet)?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.expect(&[0, 1, 2], b"new")?;
+    ensure!(fleet.log(1).contains("old files moved to"), "{}", fleet.log(1));
     fleet.finish()
 }
 

@@ -4,42 +4,16 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Certificates, Cluster, ClusterOptions, Process, TextClient, Undisturbed, alone, http, millis,
-    wait_for,
+    Certificates, Cluster, ClusterOptions, Process, Undisturbed, alone, http, wait_for,
 };
 use nix::sys::signal::Signal;
 
 fn start() -> Result<Cluster> {
     Cluster::start_with(ClusterOptions { peer_tls: true, ..ClusterOptions::default() })
-}
-
-/// Method: the leader is killed under a client of another node, whose next write is timed; then the
-/// node comes back.
-#[test]
-#[ignore = "run by tests/run"]
-fn a_cluster_with_tls_survives_its_leader() -> Result<()> {
-    let _alone = alone();
-    let cluster = start()?;
-    for round in 0..3 {
-        let leader = cluster.leader()?;
-        let other = (leader + 1) % cluster.nodes();
-        let mut client = TextClient::connect(cluster.client_port(other))?;
-        client.set("k", 0, 0, b"before")?;
-        cluster.kill(leader)?;
-        let begun = Instant::now();
-        client.set("k", 0, 0, b"after")?;
-        let pause = begun.elapsed();
-        println!("round {round}: pause of {}", millis(pause));
-        let item = client.get("k")?.context("a false miss")?;
-        ensure!(item.value == b"after", "{item:?}");
-        cluster.restart(leader)?;
-        cluster.wait_healthy(Duration::from_secs(20))?;
-    }
-    cluster.finish()
 }
 
 /// Method: peers without a certificate of the cluster try to connect or to join. Each refusal must
@@ -117,8 +91,9 @@ fn a_certificate_that_does_not_fit_is_refused_at_the_start() -> Result<()> {
 }
 
 /// Method: the CA is replaced in three steps, without a restart: all nodes trust both CAs, get
-/// certificates from the new one, and trust only the new one. Then each node restarts, and would
-/// refuse any peer that still used its old certificate. An invalid file must change nothing.
+/// certificates from the new one, and trust only the new one. Then each node is killed as the
+/// leader, under a client of another node. After its restart, it would refuse any peer that still
+/// used its old certificate. An invalid file must change nothing.
 #[test]
 #[ignore = "run by tests/run"]
 fn certificates_rotate_without_a_restart() -> Result<()> {
@@ -148,7 +123,13 @@ fn certificates_rotate_without_a_restart() -> Result<()> {
     taken(3)?;
     cluster.wait_healthy(Duration::from_secs(30))?;
     for node in 0..cluster.nodes() {
+        cluster.move_leader(node)?;
+        let mut client = cluster.client((node + 1) % cluster.nodes())?;
+        client.set("k", 0, 0, b"before")?;
         cluster.kill(node)?;
+        client.set("k", 0, 0, b"after")?;
+        let item = client.get("k")?.context("a false miss")?;
+        ensure!(item.value == b"after", "{item:?}");
         cluster.restart(node)?;
         cluster.wait_healthy(Duration::from_secs(20))?;
     }

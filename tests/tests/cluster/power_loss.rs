@@ -2,14 +2,13 @@
 //! an image, which is shut down without a flush.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{
-    Cluster, ClusterOptions, Durability, Figures, FileSystem, LoopDisk, Rng, Writers, alone, count,
-    data_files, seed, skip,
-};
+use cluster_tests::{Durability, FileSystem, LoopDisk, Writers, alone, count, data_files, skip};
 use tempfile::TempDir;
+
+use crate::kill_all::{kill_all_again_and_again, start_on};
 
 /// Method: all nodes are killed under load and all disks cut at once, again and again.
 #[test]
@@ -27,32 +26,11 @@ fn all_nodes_lose_power_on_xfs() -> Result<()> {
 fn all_nodes_lose_power(file_system: FileSystem) -> Result<()> {
     let _alone = alone();
     let Some(world) = World::begin()? else { return Ok(()) };
-    let rounds = count("ROUNDS", 5, 2);
-    let mut rng = Rng::new(seed());
-    let disks = world.disks(3, file_system)?;
-    let cluster = start(Durability::Fsync, &disks)?;
-    let writers = Writers::new(cluster.client_ports());
-    let (mut serving, mut keys) = (Figures::default(), 0);
-    for round in 0..rounds {
-        writers.during(&format!("r{round}"), || {
-            writers.wait_more(300 + rng.below(300))?;
-            writers.all_down();
-            cluster.kill_all()?;
-            disks.iter().try_for_each(LoopDisk::cut)
-        })?;
-        disks.iter().try_for_each(LoopDisk::power_up)?;
-        let restarted_at = Instant::now();
-        cluster.restart_all()?;
-        (0..3).try_for_each(|node| cluster.wait_ready(node, HEALTHY_WITHIN))?;
-        serving.push(restarted_at.elapsed());
-        writers.all_up();
-        cluster.wait_healthy(HEALTHY_WITHIN)?;
-        keys = writers.verify().with_context(|| format!("round {round}"))?;
-        cluster.wait_equal(HEALTHY_WITHIN).with_context(|| format!("round {round}"))?;
-    }
-    println!("{file_system:?}, all nodes, {rounds} rounds, power to serving: {serving}");
-    println!("{keys} keys read through every node, none lost");
-    cluster.finish()
+    kill_all_again_and_again(
+        Durability::Fsync,
+        &world.disks(3, file_system)?,
+        count("ROUNDS", 5, 2),
+    )
 }
 
 /// Method: each node in turn loses power, whatever its role, while writers go on at the others. The
@@ -64,7 +42,7 @@ fn one_node_loses_power_and_is_itself_again() -> Result<()> {
     let Some(world) = World::begin()? else { return Ok(()) };
     let rounds = count("ROUNDS", 6, 3);
     let disks = world.disks(3, FileSystem::Ext4)?;
-    let cluster = start(Durability::Fsync, &disks)?;
+    let cluster = start_on(Durability::Fsync, &disks)?;
     let ids = (0..3)
         .map(|node| data_files::replica(&cluster.data_dir(node)))
         .collect::<Result<Vec<_>>>()?;
@@ -107,7 +85,7 @@ fn one_node_of_an_os_cluster_comes_back_as_a_new_replica() -> Result<()> {
     let Some(world) = World::begin()? else { return Ok(()) };
     let rounds = count("ROUNDS", 4, 2);
     let disks = world.disks(1, FileSystem::Ext4)?;
-    let cluster = start(Durability::Os, &disks)?;
+    let cluster = start_on(Durability::Os, &disks)?;
     let [disk] = disks.as_slice() else { anyhow::bail!("one disk") };
     let writers = Writers::new(cluster.client_ports());
     let node = 0;
@@ -140,12 +118,6 @@ fn one_node_of_an_os_cluster_comes_back_as_a_new_replica() -> Result<()> {
     cluster.wait_equal(HEALTHY_WITHIN)?;
     println!("one node with os, {rounds} rounds: {keys} keys read, none lost");
     cluster.finish()
-}
-
-fn start(durability: Durability, disks: &[LoopDisk]) -> Result<Cluster> {
-    let data_dirs = disks.iter().map(|disk| disk.path().join("data")).collect();
-    let options = ClusterOptions { data: Some(durability), data_dirs, ..ClusterOptions::default() };
-    Cluster::start_with(options)
 }
 
 /// The temporary directory of the disk images.

@@ -73,22 +73,4 @@ fn a_group_is_renewed_although_the_new_machines_start_first() -> Result<()> {
     Ok(())
 }
 
-#[test]
-#[ignore = "run by tests/run"]
-fn one_standby_takes_the_vote_of_a_dead_node_and_the_other_keeps_its_clients() -> Result<()> {
-    let _alone = alone();
-    let fleet = Fleet::new(5)?;
-    let options = format!("{} --voters 3", fleet.join(3));
-    (0..3).try_for_each(|node| fleet.start(node, &options))?;
-    fleet.wait_members(&[0, 1, 2], SOON)?;
-    fleet.store(0, b"alice")?;
-    (3..5).try_for_each(|node| fleet.start(node, &options))?;
-    (3..5).try_for_each(|node| fleet.wait_ready(node, SOON))?;
-    let mut client = fleet.client(4)?;
-    fleet.kill(2)?;
-    fleet.wait_members(&[0, 1, 3], SOON)?;
-    client.get("session")?.context("the session")?;
-    fleet.finish()
-}
-
 const SOON: Duration = Duration::from_secs(40);

@@ -2,21 +2,20 @@
 //! elsewhere when their connection is closed see no error.
 
 use std::path::{Path, PathBuf};
-use std::thread;
+
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers,
-    alone, binary, count, last_release, previous_binary,
+    Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers, alone,
+    binary, count, last_release, previous_binary,
 };
 use nix::sys::signal::Signal;
 
 #[test]
 #[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
-    let same = binary()?;
-    roll(Some(Durability::Fsync), &same, &rounds(|_| same.clone()))
+    restart_all(Some(Durability::Fsync))
 }
 
 /// In memory, each restart makes a new replica, which takes its predecessor's vote before it is
@@ -24,8 +23,7 @@ fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
-    let same = binary()?;
-    roll(None, &same, &rounds(|_| same.clone()))
+    restart_all(None)
 }
 
 /// Method: the last release begins; it is replaced node by node by this build, then this build by
@@ -39,44 +37,8 @@ fn a_rolling_upgrade_and_downgrade_goes_unnoticed() -> Result<()> {
     roll(None, &old, &both_ways).context("in memory")
 }
 
-/// Method: an agent of the last release asks nodes of this build, and the reverse. A client counts
-/// up on one connection while the leader is killed.
-#[test]
-#[ignore = "run by tests/run"]
-fn agents_and_nodes_of_different_releases_work_together() -> Result<()> {
-    let _alone = alone();
-    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
-    count_through_a_kill(&old, &binary()?).context("the agent is old")?;
-    count_through_a_kill(&binary()?, &old).context("the nodes are old")
-}
-
-fn count_through_a_kill(agent: &Path, nodes: &Path) -> Result<()> {
-    let binary = Some(nodes.to_owned());
-    let cluster = Cluster::start_with(ClusterOptions { binary, ..ClusterOptions::default() })?;
-    let agent = Agent::start_as(agent, &cluster.peers(3), cluster.dir(), "")?;
-    let stored = store_items(agent.port())?;
-    let (mut client, leader) = (TextClient::connect(agent.port())?, cluster.leader()?);
-    client.set("clicks", 0, 0, b"0")?;
-    thread::scope(|scope| {
-        let mut killed = None;
-        for want in 1..=400 {
-            if want == 100 {
-                killed = Some(scope.spawn(|| cluster.kill(leader)));
-            }
-            if let Some(killed) = killed.take_if(|_| want == 300) {
-                killed.join().map_err(|_| anyhow!("the kill panicked"))??;
-            }
-            let have = client.incr("clicks", 1)?;
-            ensure!(have == Some(want), "click {want} counts as {have:?}");
-        }
-        Ok(())
-    })?;
-    check_items(agent.port(), &stored)?;
-    cluster.finish()
-}
-
-fn rounds(binary: impl Fn(u64) -> PathBuf) -> Vec<PathBuf> {
-    (0..count("ROUNDS", 3, 1)).map(binary).collect()
+fn restart_all(data: Option<Durability>) -> Result<()> {
+    roll(data, &binary()?, &vec![binary()?; count("ROUNDS", 3, 1).try_into()?])
 }
 
 /// Method: two roaming clients per node make sets and gets. In each round every node in
@@ -119,7 +81,7 @@ fn roll(data: Option<Durability>, first: &Path, rounds: &[PathBuf]) -> Result<()
 }
 
 /// Stores items of 1 byte to 512 KiB, half of them with a TTL, and returns them as they are read.
-fn store_items(port: u16) -> Result<Vec<(String, Item)>> {
+pub(crate) fn store_items(port: u16) -> Result<Vec<(String, Item)>> {
     let mut client = TextClient::connect(port)?;
     let store = |number: u8| {
         let (key, exptime) = (format!("stored-{number}"), i32::from(number % 2) * 3600);
@@ -130,7 +92,7 @@ fn store_items(port: u16) -> Result<Vec<(String, Item)>> {
     (0..20).map(store).collect()
 }
 
-fn check_items(port: u16, stored: &[(String, Item)]) -> Result<()> {
+pub(crate) fn check_items(port: u16, stored: &[(String, Item)]) -> Result<()> {
     let mut client = TextClient::connect(port)?;
     for (key, item) in stored {
         let found = client.gets(key)?.with_context(|| format!("{key} is gone"))?;

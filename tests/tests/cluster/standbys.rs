@@ -72,6 +72,10 @@ fn named_nodes_regain_their_votes_in_a_rolling_restart() -> Result<()> {
             fleet.signal(node, signal)?;
             fleet.wait_exit(node, SOON)?;
             wait_replaced(&fleet, node)?;
+            if signal == Signal::SIGKILL {
+                fleet.wait_members(&[0, 1, STANDBY], SOON)?;
+                fleet.expect(&[4], b"alice")?;
+            }
             let began = Instant::now();
             start(&fleet, node)?;
             fleet.wait_members(&NAMED, SOON)?;

@@ -84,6 +84,8 @@ fn status_shows_why_a_peer_is_missing_and_which_node_has_no_disk() -> Result<()>
     fleet.finish()
 }
 
+/// Method: the first node has no disk. It is killed and started again with its own command, as a
+/// supervisor does, and must be called back. Then it gets all nodes in its `--join`.
 #[test]
 #[ignore = "run by tests/run"]
 fn status_warns_of_a_first_node_that_lists_only_itself() -> Result<()> {
@@ -95,9 +97,13 @@ fn status_warns_of_a_first_node_that_lists_only_itself() -> Result<()> {
     (1..3).try_for_each(|node| fleet.start(node, &fleet.join(1)))?;
     fleet.wait_members(&fleet.all(), SOON)?;
     status()?.check(0, "If n1 restarted out of the others' reach, it would serve an empty")?;
-    fleet.kill(0)?;
-    fleet.start(0, &fleet.join(3))?;
-    fleet.wait_members(&fleet.all(), SOON)?;
+    fleet.store(0, b"alice")?;
+    for listed in [1, 3] {
+        fleet.kill(0)?;
+        fleet.start(0, &fleet.join(listed))?;
+        fleet.wait_members(&fleet.all(), SOON)?;
+        fleet.expect(&fleet.all(), b"alice")?;
+    }
     ensure!(status()?.check(0, "it would serve an empty cluster").is_err(), "the warning stays");
     fleet.finish()
 }
