@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::poll::wait_every;
 use crate::{
-    Hosts, Partitions, Process, Resources, Status, TextClient, binary, free_port, http, wait_for,
+    Hosts, Partitions, Process, Resources, Status, TextClient, binary, free_port, http, wait_text,
 };
 
 /// Names and ports n1, n2, ... for `raftcached server` processes; nodes are numbered from 0.
@@ -260,6 +260,11 @@ impl Fleet {
         format!("--join {}", self.peers(count))
     }
 
+    /// `--data-dir` with a directory that has the node's name.
+    pub fn disk(&self, node: usize) -> String {
+        format!("--data-dir {}", self.dir().join(self.name(node)).display())
+    }
+
     /// Crashes a node with SIGKILL.
     ///
     /// # Errors
@@ -319,6 +324,20 @@ impl Fleet {
         Ok(ended)
     }
 
+    /// Sends SIGTERM to all `nodes`, and waits until they have ended.
+    ///
+    /// # Errors
+    ///
+    /// When a node is down, still runs after `within`, or exits with another status than 0.
+    pub fn terminate(&self, nodes: &[usize], within: Duration) -> Result<()> {
+        nodes.iter().try_for_each(|node| self.signal(*node, Signal::SIGTERM))?;
+        nodes.iter().try_for_each(|node| {
+            let ended = self.wait_exit(*node, within)?;
+            ensure!(ended.success(), "{} has ended with {ended}", self.name(*node));
+            Ok(())
+        })
+    }
+
     /// Everything that a node has printed, over all its starts.
     pub fn log(&self, node: usize) -> String {
         fs::read_to_string(&self.node(node).log).unwrap_or_default()
@@ -330,11 +349,8 @@ impl Fleet {
     ///
     /// When the text does not appear within 30 seconds.
     pub fn wait_log(&self, node: usize, text: &str) -> Result<()> {
-        wait_for(&format!("{} to say {text:?}", self.name(node)), LOGGED_WITHIN, || {
-            let log = self.log(node);
-            ensure!(log.contains(text), "{log}");
-            Ok(())
-        })
+        wait_text(text, LOGGED_WITHIN, || Ok(self.log(node)))
+            .with_context(|| format!("the log of {}", self.name(node)))
     }
 
     /// A node's view of the cluster.
@@ -503,6 +519,16 @@ impl Fleet {
     pub fn member(&self, via: usize, words: &str) -> Result<Said> {
         let admin = self.admin_port(via);
         self.hosts.at(via, || self.run(&format!("member {words} --cluster 127.0.0.1:{admin}")))
+    }
+
+    /// Runs `raftcached status` with the admin address of `via`.
+    ///
+    /// # Errors
+    ///
+    /// When the binary cannot be run.
+    pub fn run_status(&self, via: usize) -> Result<Said> {
+        self.hosts
+            .at(via, || self.run(&format!("status --cluster 127.0.0.1:{}", self.admin_port(via))))
     }
 
     /// Runs `raftcached drain` for a node.

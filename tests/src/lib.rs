@@ -52,7 +52,7 @@ pub use machine::{Stall, Undisturbed};
 pub use manual::Manual;
 pub use oracle::testing::Rng;
 pub use partitions::{Narrow, Partitions, Rule};
-pub use poll::{pause, wait_every, wait_for};
+pub use poll::{pause, wait_every, wait_for, wait_text};
 pub use ports::{free_addresses, free_port};
 pub use previous::{last_release, newer_binary, previous_binary};
 pub use process::{Process, Resources};

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 /// Calls `probe` until it succeeds or `within` has passed.
 ///
@@ -35,6 +35,23 @@ pub fn wait_every<T>(
             Err(_) => thread::sleep(pause),
         }
     }
+}
+
+/// Waits until the text that `read` returns contains `part`.
+///
+/// # Errors
+///
+/// The last text, or the last error of `read`.
+pub fn wait_text(
+    part: &str,
+    within: Duration,
+    mut read: impl FnMut() -> Result<String>,
+) -> Result<()> {
+    wait_for(&format!("{part:?}"), within, || {
+        let text = read()?;
+        ensure!(text.contains(part), "{text}");
+        Ok(())
+    })
 }
 
 /// Sleeps for one polling interval. The caller must check its condition again afterwards.

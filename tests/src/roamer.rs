@@ -124,7 +124,7 @@ impl<'a> Roamer<'a> {
         let steady = self.writers.roam.then(Undisturbed::now);
         let driven = self.drive(&mut connection, stop);
         let node = connection.node;
-        let may_fail = self.writers.may_fail(node, connection.epoch);
+        let may_fail = self.writers.liveness.may_fail(node, connection.epoch);
         let partings = &self.writers.partings;
         match driven {
             Ok(true) => {}
@@ -164,7 +164,7 @@ impl<'a> Roamer<'a> {
                     let (input, open_at) = (Vec::new(), Instant::now());
                     return Ok(Some(Connection { node, epoch, stream, input, open_at }));
                 }
-                Err(_) if self.writers.may_fail(node, epoch) => {}
+                Err(_) if self.writers.liveness.may_fail(node, epoch) => {}
                 Err(error) => refused = Err(error).with_context(|| format!("endpoint {node}")),
             }
         }

@@ -23,9 +23,6 @@ pub struct Writers {
     /// Whether clients may go to another endpoint after a close. If false, a close by an endpoint
     /// that is up is a violation.
     pub(crate) roam: bool,
-    /// Whether any endpoint may fail its clients now: an error or a close then leaves outcomes
-    /// unknown.
-    pub forgiving: AtomicBool,
 }
 
 impl Writers {
@@ -33,8 +30,7 @@ impl Writers {
     pub fn new(ports: Vec<u16>) -> Self {
         let (journal, partings, violations) = Default::default();
         let liveness = Liveness::new(ports.len());
-        let forgiving = AtomicBool::new(false);
-        Self { journal, liveness, partings, violations, ports, roam: false, forgiving }
+        Self { journal, liveness, partings, violations, ports, roam: false }
     }
 
     /// Clients that go to the next endpoint when theirs refuses connections.
@@ -61,11 +57,6 @@ impl Writers {
         });
         self.violations.check()?;
         worked
-    }
-
-    /// Whether a connection to `node`, made in `epoch`, may fail.
-    pub(crate) fn may_fail(&self, node: usize, epoch: u64) -> bool {
-        self.forgiving.load(Ordering::SeqCst) || self.liveness.may_fail(node, epoch)
     }
 
     /// Waits until `more` writes have been acknowledged from now on.

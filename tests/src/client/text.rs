@@ -171,6 +171,27 @@ impl TextClient {
         }
     }
 
+    /// The number that `stats` shows under `name`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::get`].
+    pub fn stat(&mut self, name: &str) -> Result<u64> {
+        let value = self.stats()?.remove(name);
+        let number = value.as_ref().and_then(|value| value.parse().ok());
+        number.ok_or_else(|| ClientError::Unexpected(format!("STAT {name} {value:?}")))
+    }
+
+    /// Sends `request` with a line end, and returns the first line of the reply.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::line`].
+    pub fn ask(&mut self, request: &str) -> Result<String> {
+        self.send(format!("{request}\r\n").as_bytes())?;
+        self.line()
+    }
+
     /// Sends bytes as they are.
     ///
     /// # Errors

@@ -29,8 +29,7 @@ fn removing_a_user_closes_its_connections_and_no_others() -> Result<()> {
     let log_in = |name, password| User::log_in(ports, name, password);
     let mut users = [log_in("ann", "old")?, log_in("bob", "old")?, log_in("shop", "old")?];
     let mut watcher = log_in("ann", "old")?.text;
-    watcher.send(b"watch evictions\r\n")?;
-    ensure!(watcher.line()? == "OK");
+    ensure!(watcher.ask("watch evictions")? == "OK");
     let mut wait_open = |want: [usize; 3]| {
         wait_for("the open connections", SOON, || {
             let have = users.iter_mut().map(User::count_open).collect::<Result<Vec<_>>>()?;

@@ -7,9 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
     Agent, Client, Cluster, ClusterOptions, Durability, Figures, Fleet, Process, Protocol,
-    TextClient, Writers, alone, binary, count, http, wait_for,
+    TextClient, Writers, alone, binary, count, http, wait_for, wait_text,
 };
-use nix::sys::signal::Signal;
 
 /// Starts an agent whose `--cluster` names only one node.
 fn start(cluster: &Cluster, options: &str) -> Result<Agent> {
@@ -118,11 +117,7 @@ fn an_agent_has_a_certificate_of_its_own() -> Result<()> {
         std::fs::remove_file(certificates.path("shop", extension))?;
     }
     certificates.issue_to_agent("shop")?;
-    wait_for("the agent to load its renewed certificate", Duration::from_secs(10), || {
-        let log = std::fs::read_to_string(cluster.dir().join("agent.log"))?;
-        ensure!(log.contains("new certificates loaded"), "{log}");
-        Ok(())
-    })?;
+    wait_text("new certificates loaded", Duration::from_secs(10), || agent.log())?;
 
     let (program, peers, options) = (binary()?, cluster.peers(1), certificates.options("n1"));
     let command = format!("{} agent -p 0 -s x --cluster {peers} {options}", program.display());
@@ -183,8 +178,7 @@ fn all_that_join_names_hold_the_items() -> Result<()> {
     fleet.wait_members(&all, HEALTHY_WITHIN)?;
     fleet.store(0, b"here")?;
     for node in &all {
-        fleet.signal(*node, Signal::SIGTERM)?;
-        fleet.wait_exit(*node, HEALTHY_WITHIN)?;
+        fleet.terminate(&[*node], HEALTHY_WITHIN)?;
         fleet.start(*node, &options)?;
         fleet.wait_ready(*node, HEALTHY_WITHIN)?;
     }

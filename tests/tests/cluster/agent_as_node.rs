@@ -38,7 +38,7 @@ fn every_endpoint_lists_and_saves_all_keys() -> Result<()> {
     let file = first.dir().join("items");
     let (file, port) = (file.display(), agent.port());
     first.run(&format!("backup {file} --from 127.0.0.1:{port}"))?.check(0, "20000")?;
-    ensure!(ask(&mut client, "flush_all")? == "OK" && list(port, LISTINGS[0])?.is_empty());
+    ensure!(client.ask("flush_all")? == "OK" && list(port, LISTINGS[0])?.is_empty());
     first.run(&format!("restore {file} --to 127.0.0.1:{port}"))?.check(0, "20000")?;
     check(port)?;
     first.finish()?;
@@ -72,11 +72,6 @@ fn lines_after(port: u16, command: &str) -> Result<Lines<BufReader<TcpStream>>> 
     Ok(BufReader::new(stream).lines())
 }
 
-fn ask(client: &mut TextClient, command: &str) -> Result<String> {
-    client.send(format!("{command}\r\n").as_bytes())?;
-    Ok(client.line()?)
-}
-
 #[test]
 #[ignore = "run by tests/run"]
 fn an_agent_sees_the_evictions_of_a_full_cache() -> Result<()> {
@@ -85,7 +80,7 @@ fn an_agent_sees_the_evictions_of_a_full_cache() -> Result<()> {
     let cluster = Cluster::start_with(options)?;
     let agent = Agent::start(&cluster.peers(1), cluster.dir(), "")?;
     let mut client = TextClient::connect(agent.port())?;
-    ensure!(ask(&mut client, "cache_memlimit 8")? == "OK");
+    ensure!(client.ask("cache_memlimit 8")? == "OK");
     let mut watcher = lines_after(agent.port(), "watch evictions")?;
     ensure!(watcher.next().context("no reply")?? == "OK");
     let keys: Vec<_> = (0..3000).map(|number| format!("key-{number}")).collect();
@@ -126,9 +121,9 @@ fn errors_and_statistics_name_the_outage() -> Result<()> {
     let says = |port, cause: &str| {
         wait_for(cause, SOON, || {
             let mut client = TextClient::connect(port)?;
-            let reply = ask(&mut client, "get session")?;
+            let reply = client.ask("get session")?;
             ensure!(reply == format!("SERVER_ERROR {cause}"), "{reply}");
-            let mut line = ask(&mut client, "stats cluster")?;
+            let mut line = client.ask("stats cluster")?;
             while line != format!("STAT outage {cause}") {
                 ensure!(line != "END", "`stats cluster` does not name the outage");
                 line = client.line()?;

@@ -67,8 +67,7 @@ fn each_node_lists_the_agents_and_their_traffic() -> Result<()> {
         ensure!(matches!(agents.as_slice(), [one] if one["name"] == "shop"), "{agents:?}");
         Ok(())
     })?;
-    let admin = cluster.admin_port(cluster.leader()?);
-    let status = cluster.run(&format!("status --cluster 127.0.0.1:{admin}"))?;
+    let status = cluster.run_status(cluster.leader()?)?;
     status.check(1, "WARNING: no call and no goodbye from agent idle (127.0.0.1)\n")?;
     ensure!(!status.text.contains("polite"), "{}", status.text);
     cluster.finish()

@@ -164,8 +164,7 @@ fn only_a_login_that_is_still_valid_is_passed_on() -> Result<()> {
     for (login, client) in &mut clients {
         ensure!(client.get("session")?.is_some(), "`{login}` misses the session");
     }
-    stranger.send(b"get session\r\n")?;
-    let line = stranger.line()?;
+    let line = stranger.ask("get session")?;
     ensure!(line.starts_with("CLIENT_ERROR unauthenticated"), "without a login: {line}");
     std::fs::write(&users, "changes:new\nstays:a\n")?;
     agent.take_over()?;

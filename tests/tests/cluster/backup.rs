@@ -106,7 +106,7 @@ fn backups_of_an_empty_cluster_leave_the_good_one() -> Result<()> {
     };
     node.store(0, b"cart=1")?;
     run(&node, &replace)?;
-    ensure!(ask(&node, "flush_all")? == "OK", "not flushed");
+    ensure!(node.client(0)?.ask("flush_all")? == "OK", "not flushed");
     node.run(&replace)?.check(1, "is not replaced")?;
     run(&node, &format!("restore --check {dir}/items"))?.check(0, "1 items")?;
     ensure!(node.client(0)?.stats()?.get("total_items").is_some_and(|count| count == "1"));
@@ -115,7 +115,7 @@ fn backups_of_an_empty_cluster_leave_the_good_one() -> Result<()> {
     node.store(0, b"cart=1")?;
     (0..3).try_for_each(|_| run(&node, &scheduled).map(drop))?;
     ensure!(is_reported()? && fs::read_dir(node.dir().join("daily"))?.count() == 2);
-    ensure!(ask(&node, "flush_all")? == "OK", "not flushed");
+    ensure!(node.client(0)?.ask("flush_all")? == "OK", "not flushed");
     (0..3).try_for_each(|_| run(&node, &scheduled).map(drop))?;
     let files = fs::read_dir(node.dir().join("daily"))?.map(|entry| Ok(entry?.path()));
     let files = files.collect::<Result<Vec<_>>>()?;
@@ -194,7 +194,7 @@ impl Plain {
     }
 
     fn flush(&self) -> Result<()> {
-        ensure!(ask(&self.node, "flush_all")? == "OK", "not flushed");
+        ensure!(self.node.client(0)?.ask("flush_all")? == "OK", "not flushed");
         Ok(())
     }
 }
@@ -290,12 +290,6 @@ fn run(fleet: &Fleet, words: &str) -> Result<Said> {
     let said = fleet.run(words)?;
     said.check(0, "").with_context(|| words.to_owned())?;
     Ok(said)
-}
-
-fn ask(fleet: &Fleet, request: &str) -> Result<String> {
-    let mut client = fleet.client(0)?;
-    client.send(format!("{request}\r\n").as_bytes())?;
-    Ok(client.line()?)
 }
 
 pub(crate) fn client(fleet: &Fleet) -> String {

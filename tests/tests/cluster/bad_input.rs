@@ -130,8 +130,7 @@ fn a_length_of_two_gigabytes_costs_nothing() -> Result<()> {
         let mut client = TextClient::connect(port)?;
         client.send(b"set large 0 0 8388608\r\n")?;
         (0..8).try_for_each(|_| client.send(&chunk))?;
-        client.send(b"\r\nversion\r\n")?;
-        let line = client.line()?;
+        let line = client.ask("\r\nversion")?;
         ensure!(line == "SERVER_ERROR object too large for cache", "answered {line:?}");
         let line = client.line()?;
         ensure!(line.starts_with("VERSION "), "out of step: {line:?}");

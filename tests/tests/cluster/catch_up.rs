@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Bed, BedOptions, Link, Rng, alone, http, wait_for};
+use cluster_tests::{Bed, BedOptions, Link, Rng, alone, http, wait_for, wait_text};
 
 /// Method: n3 copies 50 MB at 100 Mbit/s. Meanwhile a client writes more than the usual log keeps,
 /// and less than a third of `-m`. One snapshot must be enough.
@@ -65,10 +65,7 @@ fn the_log_waits_for_a_snapshot_up_to_its_limit() -> Result<()> {
     nodes.kill(2)?;
     bed.hosts.set_link(2, Link::with_mbit(10))?;
     bed.start_node(2)?;
-    wait_for("a snapshot", SOON, || {
-        ensure!(status(&bed, 1)?.contains("n3 is receiving a snapshot"));
-        Ok(())
-    })?;
+    wait_text("n3 is receiving a snapshot", SOON, || status(&bed, 1))?;
     write(555)?;
     bed.hosts.set_link(2, Link::LAN)?;
     wait_for("n3 to be ready", SOON, || nodes.check_ready(2))?;
@@ -132,8 +129,7 @@ fn a_node_that_loads_its_data_is_live_and_says_so() -> Result<()> {
 }
 
 pub(crate) fn status(bed: &Bed, node: usize) -> Result<String> {
-    let words = format!("status --cluster 127.0.0.1:{}", bed.nodes.admin_port(node));
-    Ok(bed.hosts.at(node, || bed.nodes.run(&words))?.text)
+    Ok(bed.nodes.run_status(node)?.text)
 }
 
 const SOON: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_tests::{
     Cluster, Process, RespClient, TextClient, alone, binary, free_port, last_release,
-    previous_binary, wait_for,
+    previous_binary, wait_for, wait_text,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
@@ -117,10 +117,7 @@ fn restart(
         ensure!(first.wait(SOON)?.success(), "{}", first.output()?);
     } else {
         first.signal(Signal::SIGHUP)?;
-        wait_for("the restart", SOON, || {
-            ensure!(first.output()?.contains("restarted with"), "{}", first.output()?);
-            Ok(())
-        })?;
+        wait_text("restarted with", SOON, || first.output())?;
     }
     let (count, mut closed) = (clients.len(), Vec::new());
     for (state, mut client) in clients {

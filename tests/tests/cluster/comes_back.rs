@@ -19,7 +19,7 @@ fn a_join_that_starts_over_leaves_no_files_behind() -> Result<()> {
     let fleet = Fleet::new(3)?;
     let options =
         format!("{} --election-timeout 2000..3000 --operation-budget 4500", fleet.join(3));
-    let start = |node| fleet.start(node, &format!("{options} {}", data_dir(&fleet, node)));
+    let start = |node| fleet.start(node, &format!("{options} {}", fleet.disk(node)));
     (0..3).try_for_each(start)?;
     fleet.wait_members(&[0, 1, 2], SOON)?;
     let leader = fleet.leader(0)?;
@@ -54,8 +54,7 @@ fn a_first_node_with_a_new_disk_finds_its_cluster() -> Result<()> {
     let _alone = alone();
     for restarted in [false, true] {
         let fleet = Fleet::new(3)?;
-        let start =
-            |node| fleet.start(node, &format!("{} {}", fleet.join(1), data_dir(&fleet, node)));
+        let start = |node| fleet.start(node, &format!("{} {}", fleet.join(1), fleet.disk(node)));
         start(0)?;
         fleet.wait_ready(0, SOON)?;
         (1..3).try_for_each(start)?;
@@ -92,10 +91,7 @@ fn nodes_without_a_disk_may_stop_together() -> Result<()> {
         fleet.store(0, b"alice")?;
         let all = fleet.all();
         let (left, gone) = all.split_at(count - 2);
-        gone.iter().try_for_each(|node| fleet.signal(*node, Signal::SIGTERM))?;
-        for node in gone {
-            ensure!(fleet.wait_exit(*node, SOON)?.success());
-        }
+        fleet.terminate(gone, SOON)?;
         wait_for("their votes to be gone", SOON, || {
             let status = fleet.status(0)?;
             ensure!(status.quorum && status.can_lose == (left.len() - 1) / 2, "{}", status.verdict);
@@ -129,8 +125,7 @@ fn machines_that_never_return_are_given_up() -> Result<()> {
     fleet.wait_members(&members, SOON)?;
     fleet.store(0, b"alice")?;
     // Meanwhile the nodes learn of each other that they have no disks.
-    fleet.signal(2, Signal::SIGTERM)?;
-    fleet.wait_exit(2, SOON)?;
+    fleet.terminate(&[2], SOON)?;
     start(2, &members)?;
     fleet.wait_members(&members, SOON)?;
     for new in 3..7 {
@@ -158,8 +153,7 @@ fn health_alone_is_enough_for_a_rolling_restart() -> Result<()> {
     fleet.wait_members(&[0, 1, 2], SOON)?;
     fleet.store(0, b"alice")?;
     for node in [0, 1, 2, 0, 1, 2] {
-        fleet.signal(node, Signal::SIGTERM)?;
-        fleet.wait_exit(node, SOON)?;
+        fleet.terminate(&[node], SOON)?;
         fleet.start(node, &options)?;
         let health = format!("health --admin 127.0.0.1:{}", fleet.admin_port(node));
         wait_for("the node to be healthy", SOON, || fleet.run(&health)?.check(0, ""))?;
@@ -169,12 +163,8 @@ fn health_alone_is_enough_for_a_rolling_restart() -> Result<()> {
     fleet.finish()
 }
 
-fn data_dir(fleet: &Fleet, node: usize) -> String {
-    format!("--data-dir {}", data(fleet, node).display())
-}
-
 fn data(fleet: &Fleet, node: usize) -> PathBuf {
-    fleet.dir().join(format!("data-{node}"))
+    fleet.dir().join(fleet.name(node))
 }
 
 const SOON: Duration = Duration::from_secs(30);

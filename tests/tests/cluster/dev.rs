@@ -9,7 +9,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster_tests::{Process, RespClient, TextClient, alone, binary, free_port, wait_for};
+use cluster_tests::{
+    Process, RespClient, TextClient, alone, binary, free_port, wait_for, wait_text,
+};
 
 /// A running `dev`, and a directory whose name needs quoting in a shell.
 pub(crate) struct Dev {
@@ -162,10 +164,7 @@ fn the_printed_commands_work_when_pasted() -> Result<()> {
 
     dev.kill(0)?;
     dev.kill(2)?;
-    wait_for("the advice", SOON, || {
-        ensure!(dev.process.output()?.contains("no quorum"), "{}", dev.process.output()?);
-        Ok(())
-    })?;
+    wait_text("no quorum", SOON, || dev.process.output())?;
     let commands = dev.commands("no quorum")?;
     ensure!(commands.first().is_some_and(|line| line.contains("member recover")), "{commands:?}");
     for command in commands {

@@ -4,16 +4,13 @@
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::net::UnixDatagram;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, Figures, Fleet, Undisturbed, Writers, alone, binary, count, free_port, http, millis,
-    wait_for,
+    Cluster, Figures, Fleet, Undisturbed, Writers, alone, count, http, millis, wait_for,
 };
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 
 /// Method: open-loop writers use all nodes. In turn, the leader gets SIGTERM, the leader is drained
 /// by `raftcached drain`, and a follower gets SIGTERM. The node must exit with status 0, and is
@@ -152,8 +149,7 @@ fn a_node_in_memory_keeps_its_quorum() -> Result<()> {
 }
 
 fn on_disk(fleet: &Fleet, node: usize) -> String {
-    let dir = fleet.dir().join(fleet.name(node));
-    format!("{} --data-dir {}", fleet.join(3), dir.display())
+    format!("{} {}", fleet.join(3), fleet.disk(node))
 }
 
 /// An operator who sends a second signal does not want to wait for the drain.
@@ -186,32 +182,18 @@ fn a_second_signal_ends_it_at_once() -> Result<()> {
 #[ignore = "run by tests/run"]
 fn a_service_manager_is_told() -> Result<()> {
     let _alone = alone();
-    let dir = tempfile::tempdir()?;
-    let path = dir.path().join("notify");
+    let mut fleet = Fleet::new(1)?;
+    let path = fleet.dir().join("notify");
     let socket = UnixDatagram::bind(&path)?;
     socket.set_read_timeout(Some(SOON))?;
-    let (client, peer, admin) = (free_port()?, free_port()?, free_port()?);
-    let mut node = Command::new(binary()?)
-        .args(["server", "-p", &client.to_string()])
-        .args(["--peer-listen", &format!("127.0.0.1:{peer}")])
-        .args(["--admin-listen", &format!("127.0.0.1:{admin}")])
-        .env("NOTIFY_SOCKET", &path)
-        .env("WATCHDOG_USEC", "200000")
-        .spawn()?;
-    let told = (|| {
-        hear(&socket, "READY=1")?;
-        hear(&socket, "WATCHDOG=1")?;
-        hear(&socket, "WATCHDOG=1")?;
-        kill(Pid::from_raw(i32::try_from(node.id())?), Signal::SIGTERM)?;
-        hear(&socket, "STOPPING=1")
-    })();
-    if told.is_err() {
-        node.kill()?;
-    }
-    let ended = node.wait()?;
-    told?;
-    ensure!(ended.code() == Some(0), "{ended}");
-    Ok(())
+    fleet.wrap(0, &format!("env NOTIFY_SOCKET={} WATCHDOG_USEC=200000", path.display()));
+    fleet.start(0, "")?;
+    ["READY=1", "WATCHDOG=1", "WATCHDOG=1"].iter().try_for_each(|word| hear(&socket, word))?;
+    fleet.signal(0, Signal::SIGTERM)?;
+    hear(&socket, "STOPPING=1")?;
+    let ended = fleet.wait_exit(0, SOON)?;
+    ensure!(ended.success(), "{ended}");
+    fleet.finish()
 }
 
 fn hear(socket: &UnixDatagram, word: &str) -> Result<()> {

@@ -20,7 +20,7 @@ fn status_and_metrics_tell_items_in_use_from_unused_ones() -> Result<()> {
     let (_alone, cluster) = (alone(), start("")?);
     let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
     let client = &mut TextClient::connect(agent.port())?;
-    let status = || cluster.run(&format!("status --cluster 127.0.0.1:{}", cluster.admin_port(0)));
+    let status = || cluster.run_status(0);
     let evicted = |kind: &str| {
         cluster.wait_equal(SOON)?;
         let metrics = http::get(cluster.admin_port(1), "/metrics")?.body;
@@ -62,7 +62,7 @@ fn replicas_agree_after_restarts_and_a_million_evictions() -> Result<()> {
         cluster.restart(down)?;
         cluster.wait_equal(SOON)?;
     }
-    let evictions = stat(&mut cluster.client(0)?, "evictions")?;
+    let evictions = cluster.client(0)?.stat("evictions")?;
     ensure!(evictions_min <= evictions, "{evictions} evictions");
     cluster.finish()
 }
@@ -93,7 +93,7 @@ fn an_idle_cluster_reclaims_items_that_expire_together() -> Result<()> {
         client.all_stored(1000)?;
     }
     wait_for("an empty cache", SOON, || {
-        let items = stat(client, "curr_items")?;
+        let items = client.stat("curr_items")?;
         ensure!(items == 0, "{items} items");
         Ok(())
     })?;
@@ -109,7 +109,7 @@ fn moved_sessions_outlive_older_items() -> Result<()> {
     store(client, "sess:", 0..600, LEN)?;
     grow(&old, &new)?.check(0, "done: ")?;
     store(client, "page:", 0..6400, LEN)?;
-    ensure!(0 < stat(&mut new.client(new.leader()?)?, "evictions")?, "the receiver is not full");
+    ensure!(0 < new.client(new.leader()?)?.stat("evictions")?, "the receiver is not full");
     all_found(client, "sess:", 0..600)?;
     [old, new].into_iter().try_for_each(Cluster::finish)
 }
@@ -166,7 +166,7 @@ fn upgrading_a_full_cache_evicts_nothing() -> Result<()> {
         cluster.wait_equal(SOON)?;
         let client = &mut cluster.client(0)?;
         client.get("a-read-waits-for-all-writes")?;
-        anyhow::Ok((stat(client, "evictions")?, stat(client, "curr_items")?))
+        anyhow::Ok((client.stat("evictions")?, client.stat("curr_items")?))
     };
     let churn = |step: usize| {
         for (round, len) in [100, 1000, LEN, 9000].into_iter().cycle().take(32).enumerate() {
@@ -209,10 +209,6 @@ fn all_found(client: &mut TextClient, prefix: &str, numbers: Range<usize>) -> Re
     }
     ensure!(lost == 0, "{lost} of {prefix}{numbers:?} were evicted");
     Ok(())
-}
-
-fn stat(client: &mut TextClient, name: &str) -> Result<u64> {
-    Ok(client.stats()?.get(name).with_context(|| format!("no STAT {name}"))?.parse()?)
 }
 
 const LEN: usize = 4000;

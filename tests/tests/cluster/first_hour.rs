@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use cluster_tests::{Fleet, TextClient, lacks, lacks_root, wait_for};
-use nix::sys::signal::Signal;
 
 /// Method: a node's `--join` names only another node, which is not running yet. The node must wait,
 /// because a cluster of its own would answer with false misses.
@@ -119,9 +118,7 @@ fn nodes_that_are_tried_and_stopped_take_nothing_with_them() -> Result<()> {
         others.iter().try_for_each(|node| fleet.start(*node, &fleet.join(1)))?;
         fleet.wait_members(&[&[0], others].concat(), SOON)?;
         for node in others {
-            fleet.signal(*node, Signal::SIGTERM)?;
-            let ended = fleet.wait_exit(*node, SOON)?;
-            ensure!(ended.code() == Some(0), "{ended}");
+            fleet.terminate(&[*node], SOON)?;
         }
         fleet.wait_members(&[0], SOON)?;
         fleet.expect(&[0], b"alice")?;

@@ -29,10 +29,6 @@ fn resize(asked: &Cluster, command: &str, party: &Cluster) -> Result<Said> {
     asked.run(&format!("{command} --admin 127.0.0.1:{admin} --cluster {peers}"))
 }
 
-fn status(cluster: &Cluster) -> Result<Said> {
-    cluster.run(&format!("status --cluster 127.0.0.1:{}", cluster.admin_port(0)))
-}
-
 /// The progress of the move in millionths; `None` if no keys move.
 fn progress(cluster: &Cluster) -> Result<Option<u64>> {
     let reply = http::get(cluster.admin_port(cluster.leader()?), "/v1/status")?;
@@ -41,8 +37,7 @@ fn progress(cluster: &Cluster) -> Result<Option<u64>> {
 }
 
 fn items(cluster: &Cluster) -> Result<u64> {
-    let stats = TextClient::connect(cluster.client_port(cluster.leader()?))?.stats()?;
-    Ok(stats.get("curr_items").context("curr_items")?.parse()?)
+    Ok(cluster.client(cluster.leader()?)?.stat("curr_items")?)
 }
 
 fn check_sessions(port: u16, count: u64) -> Result<()> {
@@ -95,7 +90,7 @@ fn there_and_back(kills: bool) -> Result<()> {
         empty.kill_all()?;
     }
     check_sessions(ports[1], sessions)?;
-    status(c)?.check(0, "100.0 %")?;
+    c.run_status(0)?.check(0, "100.0 %")?;
     c.wait_equal(SOON)?;
     clusters.into_iter().try_for_each(Cluster::finish)
 }
@@ -146,16 +141,15 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
         .check(0, "10000 items saved")?;
 
     resize(&old, "shrink --rate 1 --no-wait", &old)?.check(0, "goes on")?;
-    node.send(b"cache_memlimit 8\r\n")?;
-    ensure!(node.line()? == "OK");
+    ensure!(node.ask("cache_memlimit 8")? == "OK");
     wait_for("a full receiver", SOON, || {
         let metrics = http::get(old.admin_port(1), "/metrics")?.body;
         metrics.contains("raftcached_move_waiting 1").then_some(()).context("keys move")
     })?;
-    status(&old)?.check(1, "the receiving shard is full")?;
+    old.run_status(0)?.check(1, "the receiving shard is full")?;
     // The figures on the page are examples.
     for line in Page::read("move-waits")?.says {
-        status(&old)?.check(1, line.rsplit("left; ").next().context("words")?)?;
+        old.run_status(0)?.check(1, line.rsplit("left; ").next().context("words")?)?;
     }
     check_sessions(new.client_port(1), 10_000)?;
     resize(&old, "shrink --allow-eviction", &old)?.check(0, "done: ")?;
@@ -171,15 +165,14 @@ fn clusters_that_agents_have_shared_can_grow() -> Result<()> {
     let lists = format!("{};{}", a.peers(1), b.peers(1));
     let agent = Agent::start(&lists, a.dir(), "")?;
     store_sessions(agent.port(), 3000)?;
-    wait_for("the map", SOON, || status(&b)?.check(0, "50.0 %"))?;
+    wait_for("the map", SOON, || b.run_status(0)?.check(0, "50.0 %"))?;
     let grow = || resize(&b, &format!("grow --cluster {lists}"), &c)?.check(0, "33.3 % afterwards");
     beside_clients(&[agent.port()], &[agent.port()], grow)?;
     for first_contact in [lists, c.peer(1), a.peer(0)] {
         check_sessions(Agent::start(&first_contact, a.dir(), "")?.port(), 3000)?;
     }
     let mut node = TextClient::connect(c.client_port(0))?;
-    node.send(b"flush_all\r\n")?;
-    ensure!(node.line()? == "OK" && count_sessions(agent.port(), 3000)? == 0);
+    ensure!(node.ask("flush_all")? == "OK" && count_sessions(agent.port(), 3000)? == 0);
     [a, b, c].into_iter().try_for_each(Cluster::finish)
 }
 
@@ -194,7 +187,7 @@ fn a_cluster_that_comes_back_empty_gets_its_own_keys_alone() -> Result<()> {
     check_sessions(agent.port(), 1000)?;
     let kept = items(&a)?;
     b.kill_all()?;
-    status(&a)?.check(1, "DEGRADED: requests for 50.0 % of the keys fail")?;
+    a.run_status(0)?.check(1, "DEGRADED: requests for 50.0 % of the keys fail")?;
     ensure!(count_sessions(agent.port(), 10).is_err(), "a miss that may be false");
     b.restart_all()?;
     // The first reply of a new node, or of an agent that knows only the new nodes, is right.

@@ -35,11 +35,9 @@ fn a_memcached_without_meta_commands() -> Result<()> {
         let item = new.get(&format!("session:{number}"))?.context("an item is missing")?;
         ensure!((item.flags, &item.value[..]) == (number, b"cart=1"), "{item:?}");
     }
-    new.send(b"mg session:1 t\r\n")?;
-    let left = new.line()?;
+    let left = new.ask("mg session:1 t")?;
     ensure!(left.starts_with("HD t9") || left == "HD t1000", "it ends at another time: {left}");
-    new.send(b"mg for-ever t\r\n")?;
-    ensure!(new.line()? == "HD t-1", "it never ends in the memcached");
+    ensure!(new.ask("mg for-ever t")? == "HD t-1", "it never ends in the memcached");
     cluster.finish()
 }
 

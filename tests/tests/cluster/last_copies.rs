@@ -150,11 +150,7 @@ fn without_a_successor_all_exit_and_report_the_loss() -> Result<()> {
         }
         fleet.store(0, b"alice")?;
         let began = Instant::now();
-        (0..size).try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
-        for node in 0..size {
-            let ended = fleet.wait_exit(node, AT_ONCE)?;
-            ensure!(ended.success(), "{ended}");
-        }
+        fleet.terminate(&fleet.all(), AT_ONCE)?;
         println!("{size} nodes have exited after {:.1?}", began.elapsed());
         ensure!(reports_loss(&fleet), "none of {size} nodes says that the {GONE}");
         fleet.finish()?;

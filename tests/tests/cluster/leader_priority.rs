@@ -84,7 +84,7 @@ fn wait_leader(fleet: &Fleet, node: usize) -> Result<()> {
 
 fn wait_status(fleet: &Fleet, words: &str) -> Result<()> {
     wait_every(LOOK_EVERY, words, SOON, || {
-        let text = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(2)))?.text;
+        let text = fleet.run_status(2)?.text;
         ensure!(Vec::from_iter(text.split_whitespace()).join(" ").contains(words), "{text}");
         Ok(())
     })

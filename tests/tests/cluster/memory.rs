@@ -62,7 +62,7 @@ fn items_that_are_read_outlive_those_that_are_not() -> Result<()> {
         let mut clients = clients.collect::<Result<Vec<_>, _>>()?;
         let writer = clients.first_mut().context("a client")?;
         wait_for("evictions", SOON, || {
-            ensure!(0 < stat(writer, "evictions")?, "memory is not full");
+            ensure!(0 < writer.stat("evictions")?, "memory is not full");
             Ok(())
         })?;
         let keys: Vec<_> = (0..SESSIONS).map(|number| format!("session:{number}")).collect();
@@ -115,14 +115,13 @@ fn no_leader_takes_memory_away() -> Result<()> {
     let data = Some(Durability::Os);
     let cluster = Cluster::start_with(ClusterOptions { data, ..ClusterOptions::default() })?;
     let restart = |node, mebibytes: u64| {
-        cluster.signal(node, Signal::SIGTERM)?;
-        cluster.wait_exit(node, SOON)?;
+        cluster.terminate(&[node], SOON)?;
         cluster.restart_under(node, &format!("env RAFTCACHED_MEMORY_LIMIT={mebibytes}"))?;
         cluster.wait_healthy(SOON).map(drop)
     };
     let check_all = |name: &str, want: u64| {
         (0..cluster.nodes()).try_for_each(|node| {
-            let have = stat(&mut TextClient::connect(cluster.client_port(node))?, name)?;
+            let have = TextClient::connect(cluster.client_port(node))?.stat(name)?;
             ensure!(have == want, "{}: {name} is {have}, not {want}", cluster.name(node));
             Ok(())
         })
@@ -239,7 +238,7 @@ fn sample_until(done: &AtomicBool, cluster: &Cluster, violations: &Violations) -
     let (mut bytes_max, mut resident_max, mut samples) = (0, 0, 0_u64);
     while !done.load(Ordering::SeqCst) && violations.none() {
         for (node, client) in clients.iter_mut().enumerate() {
-            let (bytes, limit) = (stat(client, "bytes")?, stat(client, "limit_maxbytes")?);
+            let (bytes, limit) = (client.stat("bytes")?, client.stat("limit_maxbytes")?);
             ensure!(limit == LIMIT, "limit_maxbytes is {limit}");
             ensure!(bytes <= limit, "{}: {bytes} bytes of items", cluster.name(node));
             // The kernel's high-water mark also catches peaks between two samples.
@@ -273,8 +272,8 @@ fn same_items(cluster: &Cluster, sets: u64) -> Result<()> {
     let mut answers = Vec::new();
     for node in 0..cluster.nodes() {
         let mut client = TextClient::connect(cluster.client_port(node))?;
-        let evictions = stat(&mut client, "evictions")?;
-        let items = stat(&mut client, "curr_items")?;
+        let evictions = client.stat("evictions")?;
+        let items = client.stat("curr_items")?;
         println!("{}: evictions={evictions} curr_items={items}", cluster.name(node));
         ensure!(0 < evictions, "{}: nothing was evicted", cluster.name(node));
         let mut hits = Vec::new();
@@ -289,12 +288,6 @@ fn same_items(cluster: &Cluster, sets: u64) -> Result<()> {
     ensure!(!first.is_empty(), "not one of the newest keys is there");
     ensure!(others.iter().all(|other| other == first), "the nodes hold different items");
     Ok(())
-}
-
-fn stat(client: &mut TextClient, name: &str) -> Result<u64> {
-    let stats = client.stats()?;
-    let value = stats.get(name).with_context(|| format!("no STAT {name}"))?;
-    value.parse().with_context(|| format!("STAT {name} {value}"))
 }
 
 fn mebibytes(bytes: u64) -> String {

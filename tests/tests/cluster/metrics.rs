@@ -178,8 +178,7 @@ fn ask_for_everything(client: &mut TextClient, node: usize) -> Result<()> {
     ];
     for (times, line, want) in lines {
         for _ in 0..times {
-            client.send(format!("{line}\r\n").as_bytes())?;
-            let reply = client.line()?;
+            let reply = client.ask(&line)?;
             let number = want.is_empty() && reply.parse::<u64>().is_ok();
             ensure!(number || reply == want, "{line}: {reply}");
         }

@@ -103,12 +103,9 @@ fn each_command_finds_what_is_in_the_old_server() -> Result<()> {
     ensure!(new.get("read")?.is_some_and(|item| item.value == b"41"), "not moved");
 
     // This is "a key", which only the binary protocol and base64 can name.
-    old.send(b"ms YSBrZXk= 3 b\r\nold\r\n")?;
-    ensure!(old.line()? == "HD");
-    new.send(b"mg YSBrZXk= b s\r\n")?;
-    ensure!(new.line()? == "HD s3", "a key with a space has not moved");
-    old.send(b"mg YSBrZXk= b\r\n")?;
-    ensure!(old.line()? == "EN", "a key with a space is still in the memcached");
+    ensure!(old.ask("ms YSBrZXk= 3 b\r\nold")? == "HD");
+    ensure!(new.ask("mg YSBrZXk= b s")? == "HD s3", "a key with a space has not moved");
+    ensure!(old.ask("mg YSBrZXk= b")? == "EN", "a key with a space is still in the memcached");
 
     stock.kill(0)?;
     ensure!(new.get("read")?.is_some(), "what was moved needs no old server");

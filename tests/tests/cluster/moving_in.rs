@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Cluster, Fleet, Process, StockMemcached, Store, TextClient, WallClock, alone, binary,
-    free_port, lacks, wait_for,
+    free_port, lacks, wait_for, wait_text,
 };
 
 /// Method: a memcached has items of every kind. They are copied with `--follow`, and from then on
@@ -33,7 +33,7 @@ fn a_memcached_moves_in_while_it_is_used() -> Result<()> {
     old.set("touched", 0, 100, b"")?;
     old.set("\u{e9}", 0, 0, b"")?;
     // The key is "a key" in base64; classic commands cannot name a key with a blank.
-    ensure!(ask(&mut old, "ms YSBrZXk= 1 b\r\n1\r\n")? == "HD", "not stored");
+    ensure!(old.ask("ms YSBrZXk= 1 b\r\n1")? == "HD", "not stored");
     old.set("both", 0, 0, b"old")?;
     new.set("both", 0, 0, b"new")?;
 
@@ -43,19 +43,15 @@ fn a_memcached_moves_in_while_it_is_used() -> Result<()> {
     // An earlier, finished import must not disturb the next one.
     ensure!(Command::new(binary()?).args(&args[..3]).output()?.status.success(), "not copied");
     let mut import = Process::spawn(binary()?, args, &cluster.dir().join("import.log"))?;
-    let log = || Ok(fs::read_to_string(cluster.dir().join("import.log"))?);
-    wait_for("the first round", SOON, || {
-        let log: Result<String> = log();
-        log.and_then(|log| log.contains("items copied in").then_some(()).context(log))
-    })?;
+    wait_text("items copied in", SOON, || import.output())?;
     for number in 0..2_000 {
         let item = new.get(&format!("session:{number}"))?.context("an item is missing")?;
         ensure!((item.flags, item.value.as_slice()) == (number, b"cart=1"), "{item:?}");
     }
     ensure!(new.get("large")?.is_some_and(|item| item.value.len() == 900_000), "large");
-    ensure!(ask(&mut new, "mg YSBrZXk= b s\r\n")? == "HD s1", "the binary key");
+    ensure!(new.ask("mg YSBrZXk= b s")? == "HD s1", "the binary key");
     ensure!(new.get("both")?.is_some_and(|item| item.value == b"new"), "overwritten");
-    ensure!(log()?.contains("1 items left alone"), "{}", log()?);
+    ensure!(import.output()?.contains("1 items left alone"), "{}", import.output()?);
     let (old_end, new_end) = (left(&mut old, "ends")?, left(&mut new, "ends")?);
     // memcached's clock has steps of a second, so the copy ends later by up to a second plus its
     // time in transit, and the cluster's figure is rounded too.
@@ -71,13 +67,13 @@ fn changes_arrive(old: &mut TextClient, new: &mut TextClient) -> Result<()> {
     new.set("session:2", 0, 0, b"cart=9")?;
     old.set("session:2", 0, 0, b"cart=2")?;
     old.set("session:1", 0, 0, b"cart=2")?;
-    ensure!(ask(old, "touch touched 5000\r\n")? == "TOUCHED", "not touched");
+    ensure!(old.ask("touch touched 5000")? == "TOUCHED", "not touched");
     ensure!(old.delete("session:3")?, "it was there");
     wait_for("the changes", SOON, || {
         let changed = new.get("session:1")?.is_some_and(|item| item.value == b"cart=2");
         let deleted = new.get("session:3")?.is_none();
         ensure!(changed && deleted, "changed: {changed}, deleted: {deleted}");
-        let left = ask(new, "mg touched t\r\n")?;
+        let left = new.ask("mg touched t")?;
         ensure!(left.starts_with("HD t49"), "{left}");
         Ok(())
     })?;
@@ -88,7 +84,7 @@ fn what_memcached_forgets_stays(old: &mut TextClient, new: &mut TextClient) -> R
     // This item is touched in the cluster, and expires in memcached.
     old.set("expires", 0, 4, b"")?;
     wait_for("a copy", SOON, || {
-        ensure!(ask(new, "touch expires 5000\r\n")? == "TOUCHED", "not yet");
+        ensure!(new.ask("touch expires 5000")? == "TOUCHED", "not yet");
         Ok(())
     })?;
     wait_for("the end of an item in memcached", SOON, || {
@@ -104,7 +100,7 @@ fn what_memcached_forgets_stays(old: &mut TextClient, new: &mut TextClient) -> R
     ensure!(new.get("expires")?.is_some(), "a session in use was deleted");
     ensure!(new.get("\u{e9}")?.is_some(), "a key that is no ASCII");
     // A flush of memcached must not be copied to the cluster.
-    ensure!(ask(old, "flush_all\r\n")? == "OK", "not flushed");
+    ensure!(old.ask("flush_all")? == "OK", "not flushed");
     old.set("session:5", 0, 0, b"cart=2")?;
     wait_for("the last change", SOON, || {
         ensure!(new.get("session:5")?.is_some_and(|item| item.value == b"cart=2"), "not yet");
@@ -171,10 +167,7 @@ impl Moving {
             clock.words()
         );
         let import = Process::start(&words, &self.fleet.dir().join(name))?;
-        wait_for("the first round", SOON, || {
-            let said = import.output()?;
-            said.contains("items copied in").then_some(()).context(said)
-        })?;
+        wait_text("items copied in", SOON, || import.output())?;
         Ok(import)
     }
 
@@ -189,12 +182,12 @@ impl Moving {
         }
         let mut import = self.import("first")?;
         for key in ["reads-new", "reads-both", "gone-on"] {
-            ensure!(ask(&mut new, &format!("touch {key} 5000\r\n"))? == "TOUCHED", "{key}");
+            ensure!(new.ask(&format!("touch {key} 5000"))? == "TOUCHED", "{key}");
         }
-        ensure!(ask(&mut old, "touch reads-both 200\r\n")? == "TOUCHED", "not touched");
+        ensure!(old.ask("touch reads-both 200")? == "TOUCHED", "not touched");
         self.clocks.iter().try_for_each(|clock| clock.set(Duration::ZERO, false))?;
         wait_for("the end of an item in memcached", SOON, || {
-            ensure!(ask(&mut old, "touch reads-old 6\r\n")? == "TOUCHED", "it has ended");
+            ensure!(old.ask("touch reads-old 6")? == "TOUCHED", "it has ended");
             ensure!(old.get("reads-new")?.is_none(), "it is there");
             Ok(())
         })?;
@@ -213,7 +206,7 @@ impl Moving {
 
         // A session is touched while no import runs.
         import.kill()?;
-        ensure!(ask(&mut old, "touch reads-old 5000\r\n")? == "TOUCHED", "not touched");
+        ensure!(old.ask("touch reads-old 5000")? == "TOUCHED", "not touched");
         import = self.import("second")?;
         for key in ["reads-old", "reads-both"] {
             ensure!(5000 - left(&mut new, key)? < 100, "{key} ends too early");
@@ -225,7 +218,7 @@ impl Moving {
 
 /// The seconds that an item has left.
 fn left(client: &mut TextClient, key: &str) -> Result<i64> {
-    Ok(ask(client, &format!("mg {key} t\r\n"))?.trim_start_matches("HD t").parse()?)
+    Ok(client.ask(&format!("mg {key} t"))?.trim_start_matches("HD t").parse()?)
 }
 
 #[test]
@@ -252,7 +245,7 @@ fn a_backup_comes_back() -> Result<()> {
     ensure!(again.status.code() == Some(1), "{again:?}");
     ensure!(said(&again).contains("exists already"), "{again:?}");
 
-    ensure!(ask(&mut client, "flush_all\r\n")? == "OK", "not flushed");
+    ensure!(client.ask("flush_all")? == "OK", "not flushed");
     ensure!(client.add("session:7", 0, 0, b"newer")? == Store::Stored, "it is gone");
     wait_for("the end of an item", SOON, || {
         let restored = run(&["restore", path], "--to", 2)?;
@@ -274,11 +267,6 @@ fn a_backup_comes_back() -> Result<()> {
     ensure!(refused.status.code() == Some(1), "{refused:?}");
     ensure!(client.get("session:8")?.is_none(), "a damaged file was stored");
     cluster.finish()
-}
-
-fn ask(client: &mut TextClient, request: &str) -> Result<String> {
-    client.send(request.as_bytes())?;
-    Ok(client.line()?)
 }
 
 fn said(output: &Output) -> String {

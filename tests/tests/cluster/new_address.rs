@@ -4,7 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Certificates, Fleet, Process, TextClient, binary, data_files, wait_for};
+use cluster_tests::{
+    Certificates, Fleet, Process, TextClient, binary, data_files, wait_for, wait_text,
+};
 use nix::sys::signal::Signal;
 
 /// The options of a node that knows all three and keeps its items on disk.
@@ -98,11 +100,8 @@ fn a_node_returns_to_its_old_address() -> Result<()> {
     (0..100).try_for_each(|number| client.set(&format!("k{number}"), 0, 0, &value))?;
     fleet.move_node(2)?;
     fleet.start(2, &data(&fleet, 2))?;
-    wait_for("the others to know", SOON, || {
-        let log = [fleet.log(0), fleet.log(1)].concat();
-        ensure!(log.contains(&format!("n3 has moved to {}", fleet.peer(2))), "{log}");
-        Ok(())
-    })?;
+    let moved = format!("n3 has moved to {}", fleet.peer(2));
+    wait_text(&moved, SOON, || Ok([fleet.log(0), fleet.log(1)].concat()))?;
     fleet.kill(2)?;
     fleet.set_peer(2, &elsewhere)?;
     fleet.start(2, &data(&fleet, 2))?;

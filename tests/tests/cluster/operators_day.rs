@@ -230,9 +230,8 @@ impl Page {
     /// Waits until the first line of `status` is the one on the page.
     fn check_status(&self, fleet: &Fleet, node: usize) -> Result<()> {
         let want = on_this_machine(fleet, self.says.first().context("what status says")?);
-        let status = format!("status --cluster 127.0.0.1:{}", fleet.admin_port(node));
         wait_for("the page's words", SOON, || {
-            let said = fleet.run(&status)?.text;
+            let said = fleet.run_status(node)?.text;
             ensure!(said.lines().next() == Some(&want), "{said}, and the page has: {want}");
             Ok(())
         })

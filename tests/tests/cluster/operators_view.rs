@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Agent, Fleet, Process, binary, free_port, http, wait_for};
+use cluster_tests::{Agent, Fleet, Process, binary, free_port, http, wait_for, wait_text};
 use nix::sys::signal::Signal;
 
 #[test]
@@ -53,13 +53,7 @@ fn top_outlives_its_node_and_keeps_it_in_view() -> Result<()> {
     let fleet = formed()?;
     let command = format!("{} top --admin 127.0.0.1:{}", binary()?.display(), fleet.admin_port(0));
     let top = Process::start(&command, &fleet.dir().join("top.log"))?;
-    let shows = |text: &str| {
-        wait_for(text, SOON, || {
-            let output = top.output()?;
-            ensure!(output.contains(text), "{output}");
-            Ok(())
-        })
-    };
+    let shows = |text: &str| wait_text(text, SOON, || top.output());
     shows("OK: 3 voters")?;
     fleet.kill(0)?;
     shows("DEGRADED: n1 is down")?;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::{Fleet, lacks, lacks_root, wait_for};
-use nix::sys::signal::Signal;
 
 /// Method: n2 cannot resolve the name of n3, which becomes the leader; then n1 dies. The test needs
 /// root.
@@ -39,7 +38,7 @@ fn a_peer_that_cannot_be_reached_is_named() -> Result<()> {
     let obstacle = format!("n2 cannot reach n3 at {by_name}: failed to lookup address");
     let sees = |what: &str| {
         wait_for(what, SOON, || {
-            let said = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(1)))?;
+            let said = fleet.run_status(1)?;
             said.check(1, what)?;
             said.check(1, &obstacle)?;
             ensure!(!said.text.contains("recover"), "{}", said.text);
@@ -91,12 +90,10 @@ fn a_node_that_has_left_is_missed() -> Result<()> {
     let start = |node| fleet.start(node, &fleet.join(3));
     fleet.form(3)?;
     let stop = || {
-        fleet.signal(2, Signal::SIGTERM)?;
-        fleet.wait_exit(2, SOON)?;
+        fleet.terminate(&[2], SOON)?;
         (0..2).try_for_each(|via| {
             wait_for("n3 to be missed", SOON, || {
-                let said =
-                    fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(via)))?;
+                let said = fleet.run_status(via)?;
                 said.check(1, "DEGRADED: n3 is down; tolerates no failure")
             })
         })

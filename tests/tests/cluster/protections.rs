@@ -48,7 +48,7 @@ fn a_node_without_the_option_still_flushes() -> Result<()> {
     fleet.wait_members(&fleet.all(), PATIENCE)?;
     fleet.move_leader(0, 1)?;
     wait_for("the leader to know the options", PATIENCE, || {
-        let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(1)))?;
+        let status = fleet.run_status(1)?;
         status.check(0, "no -F on n1. Other endpoints can flush")
     })?;
     let requests = b"set a 0 0 1\r\n1\r\nflush_all\r\nget a\r\n";
@@ -83,7 +83,7 @@ fn no_agent_flushes_shards_that_forbid_it() -> Result<()> {
     };
     flush()?;
     wait_for("the map of the keys", PATIENCE, || {
-        let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
+        let status = fleet.run_status(0)?;
         status.check(0, "(this one)")
     })?;
     flush()?;
@@ -103,7 +103,7 @@ fn status_names_an_agent_with_fewer_protections() -> Result<()> {
     let _open = Agent::start(&fleet.peers(1), fleet.dir(), "--name open")?;
     let _same = Agent::start(&fleet.peers(1), fleet.dir(), "--name same -X -W -F")?;
     wait_for("the notes", PATIENCE, || {
-        let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
+        let status = fleet.run_status(0)?;
         status.check(0, "  same  ")?;
         status.check(0, "-X on n1; no -X on agent open (127.0.0.1). Each")?;
         status.check(0, "-W on n1; no -W on agent open (127.0.0.1). Each")?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use cluster_tests::{
     Agent, Bed, Fleet, Hosts, Link, Process, TextClient, free_port, lacks, lacks_root, wait_for,
-    while_clicking,
+    wait_text, while_clicking,
 };
 
 /// Method: the nodes advertise loopback addresses of their host, which publishes other ports.
@@ -58,10 +58,7 @@ fn an_agent_uses_the_published_ports_of_each_shard() -> Result<()> {
         let late = format!("{}:{}", hosts.address(INSIDE), free_port()?);
         let clusters = format!("{};{late}", ports[..3].join(","));
         let agent = hosts.at(OUTSIDE, || Agent::start(&clusters, fleet.dir(), ""))?;
-        wait_for("the first shard", SOON, || {
-            ensure!(agent.log()?.contains(" leads "));
-            Ok(())
-        })?;
+        wait_text(" leads ", SOON, || agent.log())?;
         let _proxy = proxy(fleet, "", &late, 3)?;
         let keys: Vec<_> = keys.iter().map(String::as_str).collect();
         let read = || Ok(TextClient::connect(agent.port())?.get_many(&keys)?);
@@ -114,13 +111,7 @@ fn a_cluster_forms_and_fails_over_in_a_mesh() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn restricted_nodes_in_a_mesh_ask_for_a_secret() -> Result<()> {
-    in_a_mesh("-X", |fleet, _| {
-        wait_for("the cause in the status", SOON, || {
-            let said = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
-            ensure!(said.text.contains("--secret-file"), "{}", said.text);
-            Ok(())
-        })
-    })
+    in_a_mesh("-X", |fleet, _| wait_text("--secret-file", SOON, || Ok(fleet.run_status(0)?.text)))
 }
 
 /// Runs `test` on the host of `count` nodes that have not started, with their published addresses.

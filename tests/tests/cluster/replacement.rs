@@ -62,10 +62,7 @@ fn a_group_is_renewed_although_the_new_machines_start_first() -> Result<()> {
         fleet.store(0, b"alice")?;
         new.iter().try_for_each(|node| fleet.start(*node, &fleet.join(5)))?;
         new.iter().try_for_each(|node| fleet.wait_ready(*node, SOON))?;
-        for stopping in old.chunks(at_once) {
-            stopping.iter().try_for_each(|node| fleet.signal(*node, Signal::SIGTERM))?;
-            stopping.iter().try_for_each(|node| fleet.wait_exit(*node, SOON).map(drop))?;
-        }
+        old.chunks(at_once).try_for_each(|stopping| fleet.terminate(stopping, SOON))?;
         fleet.wait_members(new, SOON).with_context(|| format!("{at_once} at once"))?;
         fleet.expect(new, b"alice")?;
         fleet.finish()?;

@@ -10,7 +10,6 @@ use cluster_tests::{
     Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers, alone,
     binary, count, last_release, previous_binary,
 };
-use nix::sys::signal::Signal;
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -102,9 +101,7 @@ pub(crate) fn check_items(port: u16, stored: &[(String, Item)]) -> Result<()> {
 }
 
 pub(crate) fn replace(cluster: &Cluster, node: usize, binary: &Path) -> Result<()> {
-    cluster.signal(node, Signal::SIGTERM)?;
-    let ended = cluster.wait_exit(node, SOON)?;
-    ensure!(ended.code() == Some(0), "{}: {ended}", cluster.name(node));
+    cluster.terminate(&[node], SOON)?;
     cluster.restart_as(node, binary)?;
     cluster.wait_ready(node, SOON)
 }

@@ -38,8 +38,7 @@ fn status_names_an_overlooked_agent_before_a_request_fails() -> Result<()> {
     let (mut shop1, mut shop2) = (start("shop1")?, start("shop2")?);
     let mut client = TextClient::connect(shop2.0.port())?;
     let mut expect = |code, text: &str| {
-        let status = format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0));
-        wait_for(text, PATIENCE, || fleet.run(&status)?.check(code, text))?;
+        wait_for(text, PATIENCE, || fleet.run_status(0)?.check(code, text))?;
         client.set("clicks", 0, 0, b"1").map(drop).context("a request has failed")
     };
     let on_nodes = |number| {
@@ -89,12 +88,8 @@ fn a_voter_with_another_secret_does_not_count() -> Result<()> {
     fleet.wait_members(&fleet.all(), PATIENCE)?;
     shell(dir, "cat new/node.secret >2.secret")?;
     fleet.signal(2, Signal::SIGHUP)?;
-    let admin = format!("127.0.0.1:{}", fleet.admin_port(0));
-    wait_for("the verdict", PATIENCE, || {
-        fleet.run(&format!("status --cluster {admin}"))?.check(1, "but not trusted by")
-    })?;
-    let drain = fleet.run(&format!("drain --strict-quorum-check --admin {admin}"))?;
-    drain.check(4, "does not trust the secret")?;
+    wait_for("the verdict", PATIENCE, || fleet.run_status(0)?.check(1, "but not trusted by"))?;
+    fleet.drain(0, "--strict-quorum-check")?.check(4, "does not trust the secret")?;
     fleet.finish()
 }
 
@@ -136,7 +131,7 @@ fn a_secret_loads_as_people_pass_it() -> Result<()> {
     writer.join().ok().context("the writer has panicked")??;
     fleet.signal(0, Signal::SIGHUP)?;
     fleet.wait_log(0, "SIGHUP: certificates for peers reloaded")?;
-    let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
+    let status = fleet.run_status(0)?;
     status.check(0, "is trusted by all, and used by none")?;
     fleet.finish()
 }

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Agent, Certificates, Fleet, TextClient, alone, lacks_root, wait_for};
+use cluster_tests::{
+    Agent, Certificates, Fleet, TextClient, alone, lacks_root, wait_for, wait_text,
+};
 
 /// Method: the three steps of `docs/security.md` are taken one process at a time. After each file,
 /// that process is replaced, so that it makes new connections to peers of both states. One client
@@ -49,10 +51,7 @@ fn secrets_rotate_while_a_client_writes() -> Result<()> {
     }
     client.set("clicks", 0, 0, b"last")?;
     let stale = Agent::start(&fleet.peers(3), &old, &option(&old.join(AGENT)))?;
-    wait_for("the refusal of the old secret", PATIENCE, || {
-        ensure!(stale.log()?.contains(ANOTHER), "{}", stale.log()?);
-        Ok(())
-    })?;
+    wait_text(ANOTHER, PATIENCE, || stale.log())?;
     fleet.finish()
 }
 
@@ -87,8 +86,10 @@ fn a_member_with_a_wrong_secret_advises_no_recovery() -> Result<()> {
     let fleet = Fleet::new(3)?;
     let (ours, theirs) = (secrets(&fleet, "ours")?, secrets(&fleet, "theirs")?);
     let start = |node, dir: &Path| {
-        let (data, secret) = (fleet.dir().join(fleet.name(node)), option(&dir.join(NODE)));
-        fleet.start(node, &format!("{} {secret} --data-dir {}", fleet.join(3), data.display()))
+        fleet.start(
+            node,
+            &format!("{} {} {}", fleet.join(3), option(&dir.join(NODE)), fleet.disk(node)),
+        )
     };
     fleet.all().into_iter().try_for_each(|node| start(node, &ours))?;
     fleet.wait_members(&fleet.all(), PATIENCE)?;
@@ -137,11 +138,7 @@ fn processes_without_a_secret_are_told_to_get_one() -> Result<()> {
     fleet.start(1, &fleet.join(1))?;
     fleet.wait_log(1, advice)?;
     let agent = Agent::start(&fleet.peers(1), fleet.dir(), "")?;
-    wait_for("the advice", PATIENCE, || {
-        let want = format!("clients wait: {}: {advice}", fleet.peer(0));
-        ensure!(agent.log()?.contains(&want), "{}", agent.log()?);
-        Ok(())
-    })?;
+    wait_text(&format!("clients wait: {}: {advice}", fleet.peer(0)), PATIENCE, || agent.log())?;
     fleet.finish()
 }
 

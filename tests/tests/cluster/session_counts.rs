@@ -22,8 +22,7 @@ fn a_follower_shows_the_leaders_counts() -> Result<()> {
     let agent = Agent::start_as(&old, &fleet.peers(3), fleet.dir(), &options)?;
     let mut client = TextClient::connect(agent.port())?;
     client.store_sessions(&(0..30).map(|it| format!("sess:{it}")).collect::<Vec<_>>(), 10)?;
-    client.send(b"flush_all\r\n")?;
-    ensure!(client.line()? == "OK");
+    ensure!(client.ask("flush_all")? == "OK");
     client.set("sess:0", 0, 0, b"back")?;
     let ask = |port, words| fleet.run(&format!("{words} --admin 127.0.0.1:{port}"));
     for (leader, counter) in [(0, "counted by n1"), (1, "counted by n2")] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster_tests::{
     Agent, Cluster, ClusterOptions, Process, TextClient, alone, binary, free_port, last_release,
     previous_binary, wait_for,
@@ -32,12 +32,7 @@ fn found(port: u16) -> Result<usize> {
 }
 
 fn items(cluster: &Cluster) -> Result<usize> {
-    Ok(cluster
-        .client(cluster.leader()?)?
-        .stats()?
-        .get("curr_items")
-        .context("curr_items")?
-        .parse()?)
+    Ok(cluster.client(cluster.leader()?)?.stat("curr_items")?.try_into()?)
 }
 
 /// Method: each of two clusters has an item in turn, because their ids decide which is asked first.
@@ -81,8 +76,7 @@ fn two_clusters_share_the_keys() -> Result<()> {
     // `here` belongs to the first cluster, `there` to the second.
     let (here, there) = ("session:2", "session:1");
     client.set(here, 0, 0, b"again")?;
-    client.send(format!("get {here} {there}\r\n").as_bytes())?;
-    let reply = client.line()?;
+    let reply = client.ask(&format!("get {here} {there}"))?;
     ensure!(reply.starts_with("SERVER_ERROR"), "a part of the items would look like all: {reply}");
     ensure!(client.get(here)?.is_some(), "the connection goes on");
 
@@ -91,8 +85,7 @@ fn two_clusters_share_the_keys() -> Result<()> {
     let agent = Agent::start(&format!("{one};{two}"), first.dir(), "")?;
     ensure!(found(agent.port())? == kept && found(second.client_port(0))? == kept);
     let mut client = TextClient::connect(agent.port())?;
-    client.send(b"flush_all\r\n")?;
-    ensure!(client.line()? == "OK" && found(agent.port())? == 0, "both are flushed");
+    ensure!(client.ask("flush_all")? == "OK" && found(agent.port())? == 0, "both are flushed");
     first.finish()?;
     second.finish()
 }

@@ -235,8 +235,7 @@ fn a_delayed_flush_covers_a_cluster_that_joins_later() -> Result<()> {
     let _alone = alone();
     let (a, b) = (Shard::in_memory("")?, Shard::in_memory("")?);
     let (mut sessions, mut client) = (Sessions::store(a.port(), 1000)?, a.fleet.client(0)?);
-    client.send(b"flush_all 5\r\n")?;
-    ensure!(client.line()? == "OK");
+    ensure!(client.ask("flush_all 5")? == "OK");
     a.run("grow", &[&b])?.check(0, "done: ")?;
     sessions.renew(b.port(), "second")?;
     wait_for("the flush", SOON, || sessions.check(a.port(), 1000))?;

@@ -6,7 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::{Fleet, Process, TextClient, alone, binary, free_port, lacks_root, wait_for};
+use cluster_tests::{
+    Fleet, Process, TextClient, alone, binary, free_port, lacks_root, wait_for, wait_text,
+};
 
 /// Method: a node runs on the host or in a container, as root or as another user. Sidecars try every
 /// way in, and then the operators do.
@@ -92,10 +94,7 @@ fn an_agent_with_passwords_exchanges_no_sockets_with_a_sidecar() -> Result<()> {
         })?;
         let mut new = Process::start(&format!("{second} {options} --take-over"), &log)?;
         ensure!(!new.wait(SOON)?.success() && old.ended()?.is_none(), "{}", old.output()?);
-        wait_for("the reason", SOON, || {
-            ensure!(old.output()?.contains("is in another container"), "{}", old.output()?);
-            Ok(())
-        })?;
+        wait_text("is in another container", SOON, || old.output())?;
         TextClient::connect(port)?;
     }
     fleet.finish()

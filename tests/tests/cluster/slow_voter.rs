@@ -13,11 +13,7 @@ fn a_leader_is_elected_beside_one_slow_disk() -> Result<()> {
     let mut fleet = Fleet::new(3)?;
     let syncs = SlowSyncs::build(fleet.dir(), "syncs")?;
     fleet.wrap(SLOW, &syncs.words());
-    let start = |node| {
-        let dir = fleet.dir().join(fleet.name(node));
-        let options = format!("{} --data-dir {}", fleet.join(3), dir.display());
-        fleet.start(node, &options)
-    };
+    let start = |node| fleet.start(node, &format!("{} {}", fleet.join(3), fleet.disk(node)));
     [FAST, SLOW].into_iter().try_for_each(start)?;
     for (sync_ms, within_s) in [(200, 2), (500, 10)] {
         for _ in 0..count("ROUNDS", 10, 1) {

@@ -133,8 +133,7 @@ fn named_nodes_that_restart_together_find_their_cluster() -> Result<()> {
         };
         start_all(&NAMED).and_then(|()| start_all(&[3, 4, 5, 6, 7]))?;
         fleet.store(0, b"alice")?;
-        NAMED.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
-        NAMED.into_iter().try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))?;
+        fleet.terminate(&NAMED, SOON)?;
         start_all(&NAMED)?;
         fleet.expect(&fleet.all(), b"alice")?;
         wait_every(LOOK_EVERY, "the named nodes to vote", SOON, || {
@@ -157,8 +156,7 @@ fn an_idle_agent_follows_a_renewal() -> Result<()> {
     let fleet = form(6, 3)?;
     beside_idle_agent(&fleet, || {
         fleet.member(STANDBY, "move-leader")?.check(4, "run the command on a voter's machine")?;
-        NAMED.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
-        NAMED.into_iter().try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))
+        fleet.terminate(&NAMED, SOON)
     })?;
     fleet.finish()
 }
@@ -173,8 +171,7 @@ fn an_idle_agent_follows_quick_replacements() -> Result<()> {
     beside_idle_agent(&fleet, || {
         for new in 3..6 {
             let old = (leader + 1 + new) % 3;
-            fleet.signal(old, Signal::SIGTERM)?;
-            fleet.wait_exit(old, SOON)?;
+            fleet.terminate(&[old], SOON)?;
             fleet.start(new, &format!("{} --voters 3", fleet.join(new)))?;
             fleet.wait_ready(new, SOON)?;
         }

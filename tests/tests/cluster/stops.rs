@@ -178,8 +178,10 @@ pub(crate) fn form_on_disks(fleet: &Fleet) -> Result<()> {
 }
 
 fn start_on_disk(fleet: &Fleet, node: usize, options: &str) -> Result<()> {
-    let (join, dir) = (fleet.join(fleet.nodes()), fleet.dir().join(fleet.name(node)));
-    fleet.start(node, &format!("{join} --data-dir {} {CALM} {options}", dir.display()))
+    fleet.start(
+        node,
+        &format!("{} {} {CALM} {options}", fleet.join(fleet.nodes()), fleet.disk(node)),
+    )
 }
 
 pub(crate) fn wait_verdict(fleet: &Fleet, via: usize, part: &str) -> Result<()> {

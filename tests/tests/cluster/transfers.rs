@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Bed, BedOptions, Fleet, Partitions, alone, count, in_parallel};
-use nix::sys::signal::Signal;
 
 use crate::stops::{CALM, STRICT, form_on_disks, wait_verdict};
 
@@ -18,7 +17,7 @@ fn no_transfer_picks_a_voter_that_reaches_only_the_leader() -> Result<()> {
     let transfers: [fn(&Fleet) -> Result<()>; 4] = [
         |fleet| fleet.member(0, "move-leader")?.check(0, ""),
         |fleet| fleet.drain(0, STRICT)?.check(0, "stopped"),
-        |fleet| fleet.signal(0, Signal::SIGTERM).and(fleet.wait_exit(0, SOON).map(drop)),
+        |fleet| fleet.terminate(&[0], SOON),
         |fleet| fleet.member(0, "remove n1")?.check(0, "n1 is removed"),
     ];
     for transfer in transfers.iter().cycle().take(count("ROUNDS", 8, 1).try_into()?) {

@@ -23,7 +23,7 @@ fn a_drain_does_not_count_on_a_voter_whose_sync_hangs() -> Result<()> {
         return Ok(());
     }
     let fleet = Fleet::new(3)?;
-    form(&fleet, |node| format!("--data-dir {}", fleet.dir().join(fleet.name(node)).display()))?;
+    form(&fleet, |node| fleet.disk(node))?;
     let strace = Strace::delay_syncs(fleet.pid(SICK)?, Duration::from_secs(600), fleet.dir())?;
     fleet.store(LEADER, b"alice")?;
     thread::sleep(NOTICED_WITHIN);
@@ -41,7 +41,7 @@ fn a_leader_whose_sync_hangs_is_replaced_and_not_ready() -> Result<()> {
         return Ok(());
     }
     let fleet = Fleet::new(3)?;
-    form(&fleet, |node| format!("--data-dir {}", fleet.dir().join(fleet.name(node)).display()))?;
+    form(&fleet, |node| fleet.disk(node))?;
     let strace = Strace::delay_syncs(fleet.pid(LEADER)?, Duration::from_secs(600), fleet.dir())?;
     wait_for("another leader", SOON, || {
         let status = fleet.status(OTHER)?;
@@ -79,7 +79,7 @@ fn status_shows_why_a_peer_is_missing_and_which_node_has_no_disk() -> Result<()>
         2,
         "RAFTCACHED_DATADIR ignored: there is no such variable; did you mean RAFTCACHED_DATA_DIR?",
     )?;
-    let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
+    let status = fleet.run_status(0)?;
     status.check(0, "on disk on n1, n2, but only in memory on n3")?;
     fleet.finish()
 }
@@ -92,7 +92,7 @@ fn status_warns_of_a_first_node_that_lists_only_itself() -> Result<()> {
     let fleet = Fleet::new(3)?;
     fleet.start(0, &fleet.join(1))?;
     fleet.wait_ready(0, SOON)?;
-    let status = || fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)));
+    let status = || fleet.run_status(0);
     ensure!(status()?.check(0, "it would serve an empty cluster").is_err(), "it has no peers");
     (1..3).try_for_each(|node| fleet.start(node, &fleet.join(1)))?;
     fleet.wait_members(&fleet.all(), SOON)?;
@@ -247,7 +247,7 @@ fn an_agent_that_misses_a_voter_is_named_and_writes_through_a_follower() -> Resu
     let mut client = TextClient::connect(agent.port())?;
     client.set("visits", 0, 0, b"0")?;
     let status_names_agent = || {
-        let said = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(OTHER)))?;
+        let said = fleet.run_status(OTHER)?;
         said.check(0, "agent shop (").and(said.check(0, "cannot reach n3 at"))
     };
     separate(&partitions, SICK, host)?;
@@ -284,7 +284,7 @@ fn the_only_node_that_an_agent_reaches_may_not_stop() -> Result<()> {
     form(&fleet, |_| String::new())?;
     [OTHER, SICK].into_iter().try_for_each(|node| separate(&partitions, node, host))?;
     let _agent = Agent::start_apart(host, &fleet.peers(3), fleet.dir(), "--name shop")?;
-    let status = || fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(OTHER)));
+    let status = || fleet.run_status(OTHER);
     wait_for("the warning", SOON, || status()?.check(1, "reaches only n1; tolerates no failure"))?;
     fleet.drain(LEADER, "")?.check(4, "reaches only n1, and would be cut off")?;
     fleet.member(OTHER, "remove n1")?.check(4, "reaches only n1, and would be cut off")?;

@@ -10,7 +10,7 @@ use cluster_tests::{
 };
 use nix::sys::signal::Signal;
 
-use super::{admin, ask, client, fill, run, start};
+use super::{admin, client, fill, run, start};
 
 /// Runs a script in which `$R` is the binary, and `RAFTCACHED_ADMIN` names the node.
 fn shell(node: &Fleet, script: &str) -> Result<Said> {
@@ -42,7 +42,7 @@ fn pipes_carry_a_backup_and_a_cut_one_changes_nothing() -> Result<()> {
         format!("mkfifo fifo; $R backup fifo & $R restore fifo {}", admin(&to)),
     ] {
         shell(&from, &script)?.check(0, "1000 items restored")?;
-        ensure!(ask(&to, "flush_all")? == "OK", "not flushed");
+        ensure!(to.client(0)?.ask("flush_all")? == "OK", "not flushed");
     }
     shell(&from, "$R backup - | head -c 1")?.check(1, "cannot write standard output")?;
     from.finish()?;
@@ -59,7 +59,7 @@ fn an_agent_restores_the_items_that_only_the_nodes_accept() -> Result<()> {
     let (file, value) = (format!("{}/items", node.dir().display()), vec![b'x'; 2 << 20]);
     node.store(0, &value)?;
     run(&node, &format!("backup {file} --admin 127.0.0.1:{port}"))?;
-    ensure!(ask(&node, "flush_all")? == "OK", "not flushed");
+    ensure!(node.client(0)?.ask("flush_all")? == "OK", "not flushed");
     let restore = format!("restore {file} --admin 127.0.0.1:{port}");
     run(&node, &restore)?;
     larger.store(0, &vec![b'y'; 4 << 20])?;

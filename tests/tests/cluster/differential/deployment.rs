@@ -1,12 +1,12 @@
 //! The servers that are compared, and a connection to each.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster_tests::{Agent, Fleet, StockMemcached, TextClient};
+use cluster_tests::{Agent, Fleet, StockMemcached, TextClient, connect};
 
 use super::{Command, Known, Protocol, Replies};
 
@@ -56,16 +56,16 @@ impl Deployment {
 
     /// Empties both sides, and connects to them.
     pub(super) fn compare<'a>(&self, protocol: &'a dyn Protocol) -> Result<Comparison<'a>> {
+        let open = |port| connect(port, PATIENCE);
         for port in self.ports.into_iter().chain([self.memcached.client_port(0)]) {
-            let mut client = TextClient::from(connect(port)?);
-            client.send(b"flush_all\r\n")?;
-            let reply = client.line()?;
+            let mut client = TextClient::from(open(port)?);
+            let reply = client.ask("flush_all")?;
             ensure!(reply == "OK", "flush_all was answered {reply:?}");
         }
         Ok(Comparison {
             protocol,
-            stock: connect(self.memcached.client_port(0))?,
-            endpoints: self.ports.into_iter().map(connect).collect::<Result<_>>()?,
+            stock: open(self.memcached.client_port(0))?,
+            endpoints: self.ports.into_iter().map(open).collect::<Result<_, _>>()?,
             known: Known { is_sharded: 1 < self.clusters.len(), ..Known::default() },
         })
     }
@@ -96,14 +96,6 @@ impl Comparison<'_> {
         self.known.pair(&stock.cas, &ours.cas).context(name)?;
         Ok(ours.bytes)
     }
-}
-
-fn connect(port: u16) -> Result<TcpStream> {
-    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    Ok(stream)
 }
 
 /// Writes and reads at once, because a server stops reading while its replies are unread.

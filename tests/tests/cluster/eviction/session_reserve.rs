@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use cluster_tests::{Agent, Cluster, Fleet, TextClient, alone, wait_for};
 
-use super::{FULL, LEN, SOON, all_found, grow, start, stat, store};
+use super::{FULL, LEN, SOON, all_found, grow, start, store};
 
 /// Method: nobody reads the sessions, and they have the size of the pages that flood the cache.
 #[test]
@@ -27,7 +27,7 @@ fn sessions_stay_through_a_snapshot_and_a_move() -> Result<()> {
     wait_status(&new, "session keys")?;
     grow(&old, &new)?.check(0, "done: ")?;
     store(client, "page:", FULL..3 * FULL, LEN)?;
-    ensure!(0 < stat(&mut new.client(new.leader()?)?, "evictions")?, "the receiver is not full");
+    ensure!(0 < new.client(new.leader()?)?.stat("evictions")?, "the receiver is not full");
     SESSIONS.iter().try_for_each(|prefix| all_found(client, prefix, IDS))?;
     [&old, &new].into_iter().try_for_each(|cluster| cluster.wait_equal(SOON).map(drop))?;
     [old, new].into_iter().try_for_each(Cluster::finish)

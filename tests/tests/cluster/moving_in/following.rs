@@ -8,7 +8,7 @@ use cluster_tests::{
 };
 use nix::sys::signal::Signal;
 
-use super::{SOON, ask};
+use super::SOON;
 
 /// A running `import --follow`.
 pub(crate) struct Follower<'a> {
@@ -115,7 +115,7 @@ fn a_flushed_cluster_is_no_mass_logout() -> Result<()> {
     let import = Follower::start(source.client_port(0), &node, "")?;
     old.delete("leaves")?;
     import.wait_deleted("leaves")?;
-    ensure!(ask(&mut old, "flush_all\r\n")? == "OK", "not flushed");
+    ensure!(old.ask("flush_all")? == "OK", "not flushed");
     old.set("later", 0, 0, b"2")?;
     import.end()?.check(0, "1 copies are doubtful")?;
     ensure!(values(&node, "stays later")? == "1 2");
@@ -146,7 +146,7 @@ fn a_flush_during_the_first_copy_is_an_error() -> Result<()> {
         keys.by_ref().take(100).any(|key| matches!(new.get(&key.to_string()), Ok(Some(_))))
     })?;
     ensure!(old.get("login")?.is_none(), "the source has stored the password");
-    ensure!(ask(&mut old, "flush_all\r\n")? == "OK", "not flushed");
+    ensure!(old.ask("flush_all")? == "OK", "not flushed");
     let said = Said { code: import.wait(SOON)?.code(), text: import.output()? };
     said.check(1, "items may be missing: the source was flushed")?;
     source.finish()?;

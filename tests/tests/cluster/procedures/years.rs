@@ -14,7 +14,6 @@ use cluster_tests::{
     Bed, Link, Rng, Site, Violations, alone, binary, count, last_release, pause, previous_binary,
     quick, seed, wait_for,
 };
-use nix::sys::signal::Signal;
 
 use super::check::PACE;
 use super::operator::{Operator, PATIENCE};
@@ -293,7 +292,7 @@ impl<'a> Years<'a> {
     }
 
     fn terminate(&self, node: usize) -> Result<()> {
-        self.bed().nodes.signal(node, Signal::SIGTERM).and_then(|()| self.wait_exit(node))
+        self.bed().nodes.terminate(&[node], PATIENCE)
     }
 
     fn wait_exit(&self, node: usize) -> Result<()> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use cluster_tests::{
     Agent, Certificates, Cluster, ClusterOptions, Process, RespClient, RespValue, StockMemcached,
-    TextClient, binary, free_port, http, lacks, wait_for,
+    TextClient, binary, free_port, http, lacks, wait_for, wait_text,
 };
 
 use super::{RedisServer, agent};
@@ -154,11 +154,7 @@ fn watched(cluster: &Cluster, options: &str) -> Result<(Agent, u16, u16)> {
 }
 
 fn wait_readiness(admin: u16, text: &str) -> Result<()> {
-    wait_for(text, SOON, || {
-        let said = http::get(admin, "/readyz")?.body;
-        ensure!(said.contains(text), "{said}");
-        Ok(())
-    })
+    wait_text(text, SOON, || Ok(http::get(admin, "/readyz")?.body))
 }
 
 /// Checks that an agent with `options` exits or is not ready, and names `cause`.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail, ensure};
 use cluster_tests::{
     Certificates, Cluster, Process, RespClient, RespValue, Rng, alone, binary, count, free_port,
-    lacks, seed, wait_for,
+    lacks, seed, wait_for, wait_text,
 };
 
 use super::{RedisServer, agent, pipeline};
@@ -180,10 +180,7 @@ fn sessions_move_from_a_redis_while_users_click() -> Result<()> {
     let writes = ["EXPIRE jobs 60", "SETNX jobs 1", "FLUSHDB"].map(String::from);
     pipeline(&mut RespClient::connect(port)?, &writes)?;
     ensure!(source.client()?.ask("LLEN jobs")? == RespValue::Integer(1), "a queue is lost");
-    wait_for("the warning", LONG, || {
-        ensure!(one.log()?.contains("a flush leaves out the items that have not moved"));
-        Ok(())
-    })?;
+    wait_text("a flush leaves out the items that have not moved", LONG, || one.log())?;
     cluster.finish()
 }
 

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use cluster_tests::{limit_descriptors, open_descriptors};
 use nix::sys::signal::Signal;
 
@@ -54,9 +54,7 @@ pub(super) fn rolling_restart(site: &mut Site<'_>) -> Result<()> {
         // Wait before each restart, as an operator does. A node that has just started may have no
         // signal handler yet, and SIGTERM would kill it.
         site.ground.wait_whole()?;
-        site.ground.fleet.signal(node, Signal::SIGTERM)?;
-        let ended = site.ground.fleet.wait_exit(node, ENDS_WITHIN)?;
-        ensure!(ended.code() == Some(0), "{}: {ended}", site.ground.fleet.name(node));
+        site.ground.fleet.terminate(&[node], ENDS_WITHIN)?;
         site.note(Some(node), "ended");
         site.ground.start(node)?;
         site.note(Some(node), "started");
