@@ -200,7 +200,8 @@ impl Nodes {
     /// pause at worst, and only if all nodes are slow.
     pub(super) fn slowness(&self, node: &Node) -> Duration {
         let has_replied = node.health().is_some_and(|health| health != NodeHealth::Silent);
-        let late = if has_replied { node.took.saturating_sub(SLOW_AFTER) } else { Duration::ZERO };
+        let is_slow = has_replied && SLOW_AFTER < node.took;
+        let late = if is_slow { node.took.saturating_sub(LATE_AFTER) } else { Duration::ZERO };
         late.min(self.pauses(node, false).longest)
     }
 
