@@ -93,7 +93,7 @@ const COST_MAX: Duration = Duration::from_millis(500);
 const FAILURE_HOLDS: Duration = Duration::from_secs(60);
 /// The share of a competing copy, in percent of the writes, with a margin for TCP's unfairness, and
 /// for the writes that had the link to themselves when the copy began.
-const FAIR_PERCENT: u64 = 60;
+const FAIR_PERCENT: u64 = 66;
 /// A shared link passes every byte on, but TCP and the copy's throttle take a moment to use it.
 const SPARED_PER_GAINED: u64 = 4;
 /// A limit that takes less from the writers only delays their replies.
