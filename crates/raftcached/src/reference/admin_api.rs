@@ -121,10 +121,10 @@ const SOURCES: [&str; 7] = [
     "raftcached/src/run/admin",
     "client/src/agent/report",
     "client/src/link/explanation",
+    "replication/src/facts",
     "replication/src/recover/survivor",
     "replication/src/resize/request",
     "replication/src/status",
-    "replication/src/status/agents/fleet",
 ];
 
 /// Each request with its body, and its effect and reply.

@@ -212,11 +212,12 @@ fn version_6_is_what_the_fixtures_say() {
     let mut giver = planned().0;
     let Sent { attempt, expect, items } = giver.close().unwrap();
     let (map, version) = (&giver.map().encode(), giver.map().version);
+    let Some(MapCommand::Copy(copy)) = items.copies().next() else { panic!("no copy") };
     let commands = [
         MapCommand::Join { id: 1, role: JoinAs::Founder, map },
         MapCommand::Close { version, end: 77 },
         expect,
-        items.copies().next().unwrap(),
+        MapCommand::Copy(ItemCopy { age: None, ..copy }),
         MapCommand::Give { attempt },
         MapCommand::Open { attempt },
         MapCommand::Amend { map },

@@ -286,7 +286,7 @@ async fn no_call_passes_without_a_right_envelope() {
     let ca = TestCa::new();
     let under = Under::start(Some(ca.tls("n1"))).await;
     let term = under.term().await;
-    let peer = under.dial(Some(ca.tls("n2")), Some("n1"));
+    let dial = || under.dial(Some(ca.tls("n2")), Some("n1"));
     let envelope = under.envelope(2);
     let enveloped = |envelope: Envelope| headers(envelope.wrap(()));
     let bare = || headers(transport::peer::channels::greeting(()));
@@ -298,6 +298,8 @@ async fn no_call_passes_without_a_right_envelope() {
     let mut older = enveloped(envelope);
     older.insert("raftcached-version", "1..5".parse().unwrap());
     for (path, _) in methods() {
+        // HTTP/2 closes a connection on which too many calls were refused.
+        let peer = dial();
         for (how, headers) in [("no version", &versionless), ("newer", &newer), ("0.3", &older)] {
             let have = call(&peer, &path, headers.clone(), &[]).await;
             assert_eq!(have, Some(Code::FailedPrecondition), "{path}, {how}");
@@ -315,6 +317,7 @@ async fn no_call_passes_without_a_right_envelope() {
             assert_eq!(call(&peer, &path, headers, &[]).await, Some(want), "{path}, {how}");
         }
     }
+    let peer = dial();
     let unknown = call(&peer, "/no.such/Method", enveloped(envelope), &[]).await;
     assert_eq!(unknown, Some(Code::Unimplemented));
     let unknown = call(&peer, "/no.such/Method", bare(), &[]).await;
