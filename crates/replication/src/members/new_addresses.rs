@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 use transport::env::fatal::Fatal;
+use transport::pb::StatusRequest;
 use transport::pb::join_reply::Result as JoinResult;
 use transport::peer::member::{Member, ReplicaId};
 use transport::peer::refusals::RefusalKind;
@@ -164,6 +165,7 @@ impl Members {
         let (id, me) = (self.identity().id, self.identity().me());
         let view = self.replica.view();
         let Some(known) = view.member(id).filter(|known| known.peer != me.peer) else { return };
+        let _step = self.replica.loading.begin(CHECKS_OLD_ADDRESS);
         while let Err(error) = self.check_gone(id, known).await {
             if let NotAdmitted::Never(why) = error {
                 return self.replica.fatal.raise(Fatal::Refused(why));
@@ -193,6 +195,7 @@ impl Members {
         };
         // A suspended process accepts connections and sends nothing.
         if is_silent
+            && !self.has_two_addresses(peer).await
             && matches!(timeout(limit, self.replica.channels.net.connect(peer)).await, Ok(Ok(_)))
         {
             let why = format_args!(
@@ -203,4 +206,14 @@ impl Members {
         }
         Ok(())
     }
+
+    /// Whether the process at `old` is the moved member itself, which listens at both addresses.
+    /// It answers nothing but its status until it has made this check.
+    async fn has_two_addresses(&self, old: &str) -> bool {
+        let (request, limit) = (StatusRequest::default(), self.replica.timing.call());
+        let reply = self.replica.channels.status_at(old, None, request, limit).await;
+        reply.is_err_and(|status| status.message() == CHECKS_OLD_ADDRESS)
+    }
 }
+
+const CHECKS_OLD_ADDRESS: &str = "checking that no other process has its old address";
