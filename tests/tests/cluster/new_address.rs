@@ -38,6 +38,38 @@ fn machines_get_new_addresses() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: a node with a data directory restarts on its socket, but advertises it by a name.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_old_address_may_still_lead_to_the_node() -> Result<()> {
+    let fleet = Fleet::new(3)?;
+    (0..3).try_for_each(|node| fleet.start(node, &on_disk(&fleet, node)))?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.store(0, b"alice")?;
+    fleet.kill(0)?;
+    let by_name = fleet.peer(0).to_string().replace("127.0.0.1", "localhost");
+    fleet.start(0, &format!("{} --advertise-peer {by_name}", on_disk(&fleet, 0)))?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.expect(&[0], b"alice")?;
+    fleet.finish()
+}
+
+/// Method: a diskless node without `--join` is joined by two others, and then restarts.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_first_node_on_loopback_waits_for_the_call_of_its_cluster() -> Result<()> {
+    let fleet = Fleet::new(3)?;
+    fleet.start(0, "")?;
+    (1..3).try_for_each(|node| fleet.start(node, &format!("--join {}", fleet.peer(0))))?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.store(0, b"alice")?;
+    fleet.kill(0)?;
+    fleet.start(0, "")?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.expect(&[0], b"alice")?;
+    fleet.finish()
+}
+
 /// Method: a second node starts from a copy of a node's data directory while the original is
 /// paused. The copy must be refused, because two nodes with one vote could elect two leaders.
 #[test]

@@ -175,7 +175,8 @@ impl Members {
     /// standalone node on a loopback address does not wait, because no peer will call.
     fn listening_time(&self, formation: &Formation) -> Duration {
         let peer: Result<SocketAddr, _> = self.identity().me().peer.parse();
-        let is_single = formation.join.is_empty() && peer.is_ok_and(|peer| peer.ip().is_loopback());
+        let is_standalone = formation.join.is_empty() && formation.expect.is_none();
+        let is_single = is_standalone && peer.is_ok_and(|peer| peer.ip().is_loopback());
         if is_single { Duration::ZERO } else { self.replica.timing.listening() }
     }
 

@@ -48,7 +48,10 @@ impl Starter<'_> {
                 admin: advertised.admin.to_string(),
             },
             join: config.join.iter().map(ToString::to_string).collect(),
-            bootstrap_expect: config.bootstrap_expect,
+            // With a peer address of its operator's choice, a lone node may have had peers.
+            bootstrap_expect: config.bootstrap_expect.or_else(|| {
+                (config.join.is_empty() && !config.listen.peer.or_any_port).then_some(1)
+            }),
             standby_of,
             voters_max: config.voters_max,
             silent_max: config.silent_max,
