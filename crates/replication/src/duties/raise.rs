@@ -11,8 +11,9 @@ use crate::members::heard::MemberStatus;
 /// Makes one attempt at a raise that needs no operator, which holds the caller up for the operation
 /// budget at most. This replica must have caught up.
 pub(crate) async fn raise_if_due(facts: &NodeFacts, writer: &Writer, members: &[MemberStatus]) {
-    if let Some(version) = facts.due_version(members) {
-        raise(writer, version, writer.timing.budget).await;
+    let Some(version) = facts.due_version(members) else { return };
+    if raise(writer, version, writer.timing.budget).await && facts.founded_with() == 0 {
+        tracing::info!("an earlier upgrade is now finished: nodes can roll back to 0.5.0 only");
     }
 }
 

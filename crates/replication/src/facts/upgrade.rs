@@ -122,7 +122,7 @@ impl NodeFacts {
     }
 
     /// The state version that all founders could read; 0 if that is not known.
-    fn founded_with(&self) -> u8 {
+    pub(crate) fn founded_with(&self) -> u8 {
         let view = self.members.replica.view();
         view.members().map(|(_, member)| member.founded_with).max().unwrap_or_default()
     }

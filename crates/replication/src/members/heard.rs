@@ -8,6 +8,7 @@ use transport::pb;
 use transport::peer::dial::tls_cause;
 use transport::peer::member::{Member, ReplicaId};
 use transport::peer::trouble::{is_gone, why};
+use transport::peer::version::is_of_other_release;
 
 /// A member and its reply, if any.
 pub(crate) struct MemberStatus {
@@ -32,7 +33,8 @@ pub(crate) enum Heard {
         is_gone: bool,
         /// A process answers, but the TLS handshake with it fails.
         fails_tls: bool,
-        /// The member lives all the same: it calls this node, or the leader hears from it.
+        /// The member lives all the same: it calls this node, the leader hears from it, or it
+        /// refuses this node's release.
         lives: bool,
     },
 }
@@ -54,7 +56,8 @@ impl Heard {
 
     pub(crate) fn of_failed_call(status: &tonic::Status) -> Self {
         let fails_tls = tls_cause(status).is_some();
-        Self::Unreachable { why: why(status), is_gone: is_gone(status), fails_tls, lives: false }
+        let lives = is_of_other_release(status.message());
+        Self::Unreachable { why: why(status), is_gone: is_gone(status), fails_tls, lives }
     }
 }
 

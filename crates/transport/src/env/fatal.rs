@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 
 /// The two ways from a release before 0.5.0 to this one.
-pub const WAY_FORWARD: &str = "upgrade all nodes and agents to 0.5.0 first; or, with data \
+pub const WAY_FORWARD: &str = "upgrade all older nodes and agents to 0.5.0 first; or, with data \
                                directories, stop all nodes, install the new version, and start them";
 
 /// Why a node must stop: it cannot ever serve, or not any more.

@@ -72,6 +72,11 @@ pub(super) fn with_advice(refusal: &str) -> String {
     if is_old { format!("it is older than 0.4: {WAY_FORWARD}") } else { refusal.to_owned() }
 }
 
+/// Whether a running peer has sent `refusal` because the two programs have no common version.
+pub fn is_of_other_release(refusal: &str) -> bool {
+    refusal.starts_with(NO_COMMON_VERSION)
+}
+
 const NO_COMMON_VERSION: &str = "no common version of the peer protocol";
 
 #[cfg(test)]
