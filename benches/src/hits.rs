@@ -5,7 +5,7 @@
 
 mod in_process;
 mod replay;
-pub(crate) mod session_reserve;
+pub(crate) mod sessions;
 mod trace;
 pub(crate) mod workload;
 
@@ -43,6 +43,8 @@ struct Score {
     hits: f64,
     /// The share of users who lost their session.
     logouts: f64,
+    /// The share of users who lost it after they had come back at least once.
+    returned_logouts: f64,
     /// The hit ratio of the keys that belong to no user.
     other_hits: f64,
 }

@@ -108,8 +108,6 @@ impl Node {
         let (port, redis_port, counts) = (free_port()?, free_port()?, directory.join("counts"));
         let mut command = Command::new("env");
         command.arg(format!("RAFTCACHED_REDIS_LISTEN=127.0.0.1:{redis_port}"));
-        // As in the README.
-        command.arg("RAFTCACHED_SESSION_RESERVE=50%");
         // Under valgrind a node is slow, and would measure itself.
         command.args(["RAFTCACHED_DETECT_SLOW_NODES=false", "valgrind"]);
         command.args(["--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"]);

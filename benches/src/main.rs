@@ -133,7 +133,7 @@ fn measure(
         Part::MultiGet => show("multi-get", &multi_get::run(options)?, true),
         Part::Network => network::run(options)?.iter().try_for_each(|it| show(&it.title, it, true)),
         Part::Hits if options.workloads.is_empty() => show("hits", &hits::run(options)?, true),
-        Part::Hits => show("session-reserve", &hits::session_reserve::run(options)?, true),
+        Part::Hits => show("sessions", &hits::sessions::run(options)?, true),
         Part::Instructions => show("instructions", &instructions::run(options)?, true),
         Part::Memory => show("memory", &memory::run(options)?, true),
         Part::Growth => show("growth", &growth::run(options)?, true),

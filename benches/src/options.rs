@@ -87,7 +87,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) traces: u64,
 
-    /// Make the part `hits` compare the engine with and without the session reserve
+    /// Make the part `hits` compare the engine with that of the last release
     #[arg(long = "workload", value_enum, value_name = "NAME,...", value_delimiter = ',')]
     pub(crate) workloads: Vec<Workload>,
 

@@ -22,6 +22,7 @@ pub(super) fn replay(steps: &[Step], target: &mut dyn Target) -> anyhow::Result<
     let is_read =
         |step: &&Step| !matches!(step.action, Action::Set | Action::Delete | Action::Wait);
     let (mut hits, mut other_hits, mut logged_out) = (0, 0, BTreeSet::new());
+    let (mut returned, mut returned_out) = (BTreeSet::new(), BTreeSet::new());
     for chunk in steps.chunks(STEPS_AT_ONCE) {
         let (reads, others): (Vec<Step>, Vec<Step>) = chunk.iter().partition(is_read);
         let (mut after, before): (Vec<Step>, Vec<Step>) =
@@ -31,8 +32,11 @@ pub(super) fn replay(steps: &[Step], target: &mut dyn Target) -> anyhow::Result<
         for (step, is_hit) in reads.into_iter().zip(found) {
             hits += usize::from(is_hit);
             other_hits += usize::from(is_hit && !step.is_session);
-            if step.is_session && !is_hit {
+            if step.is_session && is_hit {
+                returned.insert(step.id);
+            } else if step.is_session {
                 logged_out.insert(step.id);
+                returned_out.extend(returned.get(&step.id).copied());
             }
             if step.action != Action::Get && is_hit != (step.action == Action::ReadThrough) {
                 after.push(step);
@@ -47,6 +51,7 @@ pub(super) fn replay(steps: &[Step], target: &mut dyn Target) -> anyhow::Result<
     Ok(Score {
         hits: percent(hits, reads().count()),
         logouts: percent(logged_out.len(), users.len()),
+        returned_logouts: percent(returned_out.len(), users.len()),
         other_hits: percent(other_hits, reads().filter(|step| !step.is_session).count()),
     })
 }

@@ -1,4 +1,5 @@
-//! Variants of a trace with the keys of real applications, for and against the session reserve.
+//! Variants of a trace with the keys of real applications, for and against the protection of
+//! sessions.
 
 use clap::ValueEnum;
 use serde::Serialize;
@@ -7,6 +8,12 @@ use super::trace::{Action, SESSION_PREFIX, Step, Trace};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 pub(crate) enum Workload {
+    /// The default trace
+    Plain,
+    /// Its cache without any user
+    NoSessions,
+    /// The same cache, whose application also overwrites an item at every tenth request
+    WriteThrough,
     /// PHP's sessions
     Php,
     /// Tomcat's non-sticky sessions, each with a validity record
@@ -58,8 +65,9 @@ impl Shape {
 
 impl Workload {
     pub(crate) fn steps(self, trace: Trace) -> Vec<Step> {
-        use Shape::{LowerHash, Page, Php, Tomcat, UpperHash};
+        use Shape::{LowerHash, Page, Php, Prefixed, Tomcat, UpperHash};
         let (trace, [users, pages, job]) = match self {
+            Self::Plain | Self::NoSessions | Self::WriteThrough => (trace, [Prefixed, Page, Page]),
             Self::Php => (trace, [Php, Page, Page]),
             Self::Tomcat => (trace, [Tomcat, Page, Page]),
             Self::Unrecognised => (trace, [LowerHash; 3]),
@@ -71,7 +79,16 @@ impl Workload {
             Self::Oversized => (trace.with_volume(0.7), [Php, Page, Page]),
         };
         let mut steps = Vec::new();
-        for step in trace.steps() {
+        let has_users = !matches!(self, Self::NoSessions | Self::WriteThrough);
+        for (number, step) in trace.steps().into_iter().enumerate() {
+            if step.is_session && !has_users {
+                continue;
+            }
+            if self == Self::WriteThrough && step.action == Action::ReadThrough && number % 10 == 0
+            {
+                steps.push(Step { action: Action::Set, ..step });
+                continue;
+            }
             let other = if step.is_of_job() { job } else { pages };
             let shape = if step.is_session { users } else { other };
             steps.push(Step { shape, ..step });

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_tests::{Bed, BedOptions, Hosts, Link, Process, Server, run_tool};
+use cluster_tests::{Bed, BedOptions, Hosts, Link, Process, Server};
 use nix::unistd::Pid;
 use serde::Serialize;
 
@@ -111,14 +111,11 @@ impl Deployment {
             });
             format!("{} {}", storage.unwrap_or_default(), if node == 0 { first } else { "" })
         };
-        // Earlier releases lack the option.
-        let help = run_tool(Command::new(program.as_ref()).args(["server", "--help"]))?;
-        let reserve = if help.contains("--session-reserve") { "--session-reserve 50%" } else { "" };
         let redis = format!("--redis-listen {}", loopback(PORT));
         let shape = BedOptions {
             applications,
             link: Link::with_round_trip(round_trip),
-            server: format!("-m {MEMORY_MIB} {reserve} {redis}"),
+            server: format!("-m {MEMORY_MIB} {redis}"),
             by_node: (0..NODE_COUNT).map(own_options).collect(),
             agent: redis,
             ..BedOptions::default()

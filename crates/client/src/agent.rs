@@ -15,7 +15,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use engine::{Command, EngineStats, Full, Listing, Outcome, Scope, Unavailable, Wanted};
+use engine::{Command, Ending, EngineStats, Full, Listing, Outcome, Scope, Unavailable, Wanted};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::future::{join_all, select_ok, try_join_all};
@@ -201,8 +201,7 @@ impl Agent {
 
     /// As [`engine::Backend::refresh_stats`].
     pub async fn refresh_stats(&self) {
-        let routes = self.writes.router().routes();
-        join_all(routes.links.iter().map(|link| link.refresh_view())).await;
+        self.writes.router().stats_of_links().await;
     }
 
     /// The sums of the figures that the clusters reported last.
@@ -229,6 +228,21 @@ impl Agent {
     pub fn memory_limit_max(&self) -> u64 {
         let links = &self.writes.router().routes().links;
         links.iter().map(|link| link.heard.borrow().memory_limit_max).min().unwrap_or_default()
+    }
+
+    /// The largest limit on the size of an item in any cluster; `None` until one has answered.
+    pub fn item_len_max(&self) -> Option<u64> {
+        let links = &self.writes.router().routes().links;
+        links.iter().map(|link| link.heard.borrow().item_len_max).max().filter(|len| *len != 0)
+    }
+
+    /// As [`engine::Backend::endings`].
+    ///
+    /// # Errors
+    ///
+    /// If no node of a key's cluster answers.
+    pub fn endings(&self, keys: Vec<Vec<u8>>) -> BoxFuture<'_, Result<Vec<Ending>, Unavailable>> {
+        self.writes.router().endings(keys).boxed()
     }
 
     /// Has the clusters list this agent with `status`, until the next call.
@@ -318,6 +332,7 @@ impl Agent {
             each("term", &view.term);
             each("has_moving_agent", &u8::from(view.has_moving_agent));
             each("leader", &name_of(view.leader).unwrap_or_default());
+            view.reserves.stats(&mut each);
             for member in view.members.values() {
                 each(&format!("node:{}", member.name), &member.client);
             }

@@ -1,5 +1,6 @@
 //! The connection to a cluster from outside: for agents, and for nodes of other clusters.
 
+pub mod endings;
 pub mod explanation;
 mod listing;
 pub mod survey;

@@ -16,6 +16,7 @@ pub(crate) mod propose;
 pub(crate) mod prove;
 pub mod upload;
 
+use admission::FlushGuard;
 use backpressure::Backpressure;
 use given_up::GivenUp;
 use upload::LogRoom;
@@ -29,6 +30,7 @@ pub struct Lead {
     pub backpressure: Arc<Backpressure>,
     /// This node's options, as in `StatusReply::client_options`.
     client_options: Arc<[String]>,
+    flush_guard: Arc<dyn FlushGuard>,
     given_up: Arc<GivenUp>,
     stamps: Arc<Stamps>,
     log_room: LogRoom,
@@ -40,10 +42,24 @@ pub struct Lead {
 
 impl Lead {
     /// Takes the leader's role for `replica`.
-    pub fn new(replica: Arc<Replica>, client_options: Arc<[String]>) -> Self {
+    pub fn new(
+        replica: Arc<Replica>,
+        client_options: Arc<[String]>,
+        flush_guard: Arc<dyn FlushGuard>,
+    ) -> Self {
         let replication = Arc::clone(&replica.leading.streams.progress);
         let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock), replication));
         let (backpressure, given_up, log_room, held, progress) = Default::default();
-        Self { replica, backpressure, client_options, given_up, stamps, log_room, held, progress }
+        Self {
+            replica,
+            backpressure,
+            client_options,
+            flush_guard,
+            given_up,
+            stamps,
+            log_room,
+            held,
+            progress,
+        }
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use engine::{
-    Backend, Command, EngineStats, Full, Listing, Lookup, Scope, Unavailable, UnixMillis, Wanted,
+    Backend, Command, Ending, EngineStats, Full, Listing, Lookup, Scope, Unavailable, UnixMillis,
+    Wanted,
 };
 use replication::{Agent, Client, Fetched, Prefetched, RoutedProposal};
 
@@ -147,6 +148,14 @@ impl Backend for AgentBackend {
 
     fn memory_limit_max(&self) -> u64 {
         self.node().map_or_else(|| self.agent.memory_limit_max(), |node| node.memory_limit_max())
+    }
+
+    fn item_len_max(&self) -> Option<u64> {
+        self.node().map_or_else(|| self.agent.item_len_max(), |node| node.item_len_max())
+    }
+
+    async fn endings(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Ending>, Unavailable> {
+        self.agent.endings(keys).await
     }
 
     fn list(&self, scope: Scope) -> Listing {

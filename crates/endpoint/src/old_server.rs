@@ -75,6 +75,11 @@ impl OldServer {
         Arc::new(Self { address, route, agent, value_len_max, queue: Mutex::default() })
     }
 
+    /// The cluster may take larger items than this agent's own `-I` allows.
+    fn value_len_max(&self) -> u64 {
+        self.agent.as_ref().and_then(Agent::item_len_max).unwrap_or(0).max(self.value_len_max)
+    }
+
     /// Returns the reply, or the reason why there is none.
     pub(crate) async fn ask(
         self: &Arc<Self>,
@@ -180,7 +185,7 @@ impl OldServer {
             batch.iter().for_each(|it| connection.put(it.request, &it.key, &mut requests));
             connection.send(&requests).await?;
             while let Some(Asked { request, key, .. }) = batch.front() {
-                let item = connection.reply(*request, key, self.value_len_max).await?;
+                let item = connection.reply(*request, key, self.value_len_max()).await?;
                 let is_hidden = connection.redis.is_some_and(|redis| redis.hides(key));
                 let reply = if is_hidden { Err(HIDDEN.to_owned()) } else { Ok(item) };
                 batch.pop_front().map(|asked| asked.reply.send(reply));

@@ -4,7 +4,8 @@ use std::fmt::Display;
 use std::time::Instant;
 
 use crate::{
-    Command, EngineStats, Full, Listing, Lookup, Outcome, Scope, Unavailable, UnixMillis, Wanted,
+    Command, Ending, EngineStats, Full, Listing, Lookup, Outcome, Scope, Unavailable, UnixMillis,
+    Wanted,
 };
 
 /// The replicated cache, as a connection sees it.
@@ -102,6 +103,15 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     /// The highest limit that `cache_memlimit` may set, in bytes: the `-m` of the nodes.
     fn memory_limit_max(&self) -> u64;
+
+    /// The cluster's limit on the size of an item; `None` until this endpoint has learnt it.
+    fn item_len_max(&self) -> Option<u64>;
+
+    /// For each key, whether an application has ended its item on purpose. Ready in bounded time.
+    fn endings(
+        &self,
+        keys: Vec<Vec<u8>>,
+    ) -> impl Future<Output = Result<Vec<Ending>, Unavailable>> + Send;
 
     /// Lists items of all clusters that share the keys. A listing of [`Scope::Items`] reflects all
     /// writes that were acknowledged before it began, and each of its pages comes in bounded time.

@@ -49,6 +49,8 @@ pub(crate) struct Cache {
     pub(crate) removals: Arc<Mutex<Removals>>,
     /// The replica or agent that has sent the command.
     pub(crate) origin: u64,
+    /// Whether the last entry has left returned items for the next one to place.
+    pub(crate) is_settling: bool,
     /// The chain of the command.
     chain: Option<ChainId>,
     /// Log position of the command that is being executed.
@@ -99,6 +101,7 @@ impl Cache {
         Self {
             removals: Arc::clone(&store.shared.removals),
             origin: 0,
+            is_settling: false,
             store,
             times: Times::default(),
             settings: Settings::default(),
@@ -132,7 +135,7 @@ impl Cache {
             self.flush_now(LogPosition::new(index, 0), flush);
         }
         self.store.shared.set_times(&self.times);
-        self.reclaim(RECLAIM_MIN + RECLAIM_PER_COMMAND * commands);
+        self.reclaim(chores_max(commands));
     }
 
     /// Executes the command at log position `position`, from which new cas uniques are derived.
@@ -163,7 +166,7 @@ impl Cache {
             Command::Touch { key, expiry } => match self.matching(key, None) {
                 Err(refusal) => refusal,
                 Ok(found) => {
-                    self.touch(key, &found, expiry);
+                    self.touch(key, &found, expiry, false);
                     Outcome::Touched { flags: found.flags, cas: found.cas }
                 }
             },
@@ -241,6 +244,7 @@ impl Cache {
         let digest = self.share.as_ref().map_or(digest, |_| mix([digest, self.share_digest]));
         let policy = &self.store.policy;
         let digest = policy.clock().map_or(digest, |_| mix([digest, policy.digest()]));
+        let digest = self.store.returns.as_ref().map_or(digest, |it| mix([digest, it.digest()]));
         let digest = self.broken.digest().map_or(digest, |broken| mix([digest, broken]));
         self.part.map_or(digest, |part| mix([digest, mix(part.words())]))
     }
@@ -298,7 +302,7 @@ impl Cache {
             (StoreMode::Add, Some(old)) if cas.is_none() => {
                 // A failed `add` counts as a use, as in memcached: the item may be a contended
                 // lock.
-                self.renew(key, old, old.deadline);
+                self.note_touch(key, old, old.deadline, false);
                 return Outcome::NotStored;
             }
             (StoreMode::Replace, None) => return Outcome::NotStored,
@@ -421,18 +425,19 @@ impl Cache {
     fn get_and_touch(&mut self, key: &[u8], expiry: Expiry) -> Outcome {
         let Some(found) = self.live(key) else { return Outcome::NotFound };
         let Some(slot) = self.store.slot(&found) else { return Outcome::NotFound };
-        let deadline = self.touch(key, &found, expiry);
+        let deadline = self.touch(key, &found, expiry, true);
         // Classic replies have no marks, and a snapshot stores none for this outcome.
         Outcome::Value(Item { deadline, marks: Marks::NONE, ..slot.item() })
     }
 
-    /// Returns the item's new deadline, which is cluster time if the item expires at once.
-    fn touch(&mut self, key: &[u8], found: &ItemHead, expiry: Expiry) -> Deadline {
+    /// Returns the item's new deadline, which is cluster time if the item expires at once. The
+    /// touch `is_read` if it returns the value.
+    fn touch(&mut self, key: &[u8], found: &ItemHead, expiry: Expiry, is_read: bool) -> Deadline {
         let Some(deadline) = self.deadline(expiry) else {
             self.remove(found, Cause::PastDeadline);
             return Deadline(self.times.now.0);
         };
-        self.renew(key, found, deadline);
+        self.note_touch(key, found, deadline, is_read);
         deadline
     }
 
@@ -541,7 +546,8 @@ impl Cache {
     }
 }
 
-/// An entry reclaims up to this many dead items, plus `RECLAIM_PER_COMMAND` for each command. A
-/// command adds at most one item, so dead items never pile up under a steady load.
-const RECLAIM_MIN: u32 = 64;
-const RECLAIM_PER_COMMAND: u32 = 2;
+/// An entry reclaims up to this many dead items, and lets as many returned ones lapse. A command
+/// adds at most one item, so neither kind piles up under a steady load.
+fn chores_max(commands: u32) -> u32 {
+    64 + 2 * commands
+}

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::accounting::MemoryRules;
+use crate::eviction::Segment;
 use crate::item::Deadline;
 use crate::shared::{Times, stripes_of};
 use crate::slot::Slot;
@@ -63,6 +64,18 @@ impl ClosedSlice {
                 Deadline::NEVER => Expiry::Never,
                 Deadline(at) => Expiry::AfterMillis(at.saturating_sub(self.times.now.0)),
             };
+            let (segment, age) = match slot.bits.segment() {
+                // The receiver's clock could take the age for two idle hours. This form also needs
+                // no newer state version there.
+                Segment::Returned => (Segment::Protected, None),
+                segment @ (Segment::Probation
+                | Segment::Used
+                | Segment::Protected
+                | Segment::Rewritten
+                | Segment::Lapsed) => {
+                    (segment.queue(), Some(self.clock.saturating_sub(slot.order.0)))
+                }
+            };
             MapCommand::Copy(ItemCopy {
                 attempt: self.attempt,
                 key: slot.data.key(),
@@ -71,8 +84,8 @@ impl ClosedSlice {
                 expiry,
                 cas: slot.cas,
                 marks: slot.bits.marks(),
-                segment: slot.bits.segment(),
-                age: Some(self.clock.saturating_sub(slot.order.0)),
+                segment,
+                age,
             })
         })
     }

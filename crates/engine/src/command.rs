@@ -176,6 +176,14 @@ pub enum Flush {
 }
 
 impl Flush {
+    /// The command for a cluster without a map. Others answer it with `Elsewhere`.
+    pub fn plain(self) -> Command<'static> {
+        match self {
+            Self::All { after_ms } => Command::FlushAll { after_ms },
+            Self::Database(database) => Command::FlushDatabase(database),
+        }
+    }
+
     /// The command for a cluster whose map has this `version`.
     pub fn at(self, version: MapVersion) -> Command<'static> {
         Command::Map(match self {

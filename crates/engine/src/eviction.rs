@@ -4,12 +4,15 @@
 //! [`Segment`]:
 //!
 //! ```text
-//!   stored ──▶ Probation ── read ──▶ Used ── read ──▶ Protected ◀── read, or touch of any item
-//!
-//!   any item ── overwritten ──▶ Rewritten ── read ──▶ Protected
+//!   stored ──▶ Probation ── read ──▶ Used ── read ──▶ Protected
+//!                  │                   │                 │
+//!        overwritten or touched        └────────┬────────┘ overwritten or touched
+//!                  ▼                            ▼
+//!              Rewritten ─────── read ──────▶ Returned ── too old ──▶ Lapsed
 //! ```
 //!
-//! Module `rules` chooses the queue that loses its oldest item, and `queues` finds that item.
+//! Module `returns` has the exact ways into `Returned`, whose items are not evicted. Among the
+//! other queues, module `rules` chooses the one that loses its oldest item, and `queues` finds it.
 //! `policy` holds the replicated state, and chooses between `rules` and the `frozen` ones.
 //!
 //! Rejected: one order for all sizes (LRU, SIEVE, S3-FIFO), because large pages evict small
@@ -20,6 +23,7 @@
 pub(crate) mod frozen;
 mod policy;
 mod queues;
+pub(crate) mod returns;
 mod rules;
 
 pub(crate) use policy::Policy;
@@ -34,18 +38,29 @@ pub(crate) enum Segment {
     /// The item has not been used since its key was first stored.
     #[default]
     Probation = 0,
-    /// The item has been touched, or read after another use. From state version 4 on.
+    /// The item has been read after another use, or before state version 11 touched. From state
+    /// version 4 on.
     Protected = 1,
     /// The item has been read once. From state version 7 on.
     Used = 2,
     /// The item's last use was a write. From state version 8 on.
     Rewritten = 3,
+    /// The item is a session whose user has come back. From state version 11 on.
+    Returned = 4,
+    /// The item is no longer `Returned`, and is in the queue of `Protected`.
+    Lapsed = 5,
 }
 
 impl Segment {
-    /// All segments, by their numbers.
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Probation, Self::Protected, Self::Used, Self::Rewritten];
+    /// The segments that have a queue, by their numbers.
+    pub(crate) const QUEUES: [Self; 5] =
+        [Self::Probation, Self::Protected, Self::Used, Self::Rewritten, Self::Returned];
+
+    /// The segment in whose queue the items of this one are.
+    #[inline]
+    pub(crate) fn queue(self) -> Self {
+        if self == Self::Lapsed { Self::Protected } else { self }
+    }
 }
 
 /// Items that compete with each other for memory.
@@ -131,14 +146,21 @@ impl QueueView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClassView {
     pub(crate) class: Class,
-    /// In the order of [`Segment::ALL`].
-    pub(crate) queues: [QueueView; Segment::ALL.len()],
+    /// In the order of [`Segment::QUEUES`].
+    pub(crate) queues: [QueueView; Segment::QUEUES.len()],
 }
 
 impl ClassView {
+    /// The bytes that compete, which those of returned items do not.
     #[inline]
     pub(crate) fn bytes(&self) -> u64 {
-        self.queues.iter().map(|queue| queue.bytes).sum()
+        self.competing().iter().map(|queue| queue.bytes).sum()
+    }
+
+    #[inline]
+    fn competing(&self) -> &[QueueView] {
+        let [competing @ .., _returned] = &self.queues;
+        competing
     }
 
     #[inline]
@@ -148,11 +170,13 @@ impl ClassView {
     }
 
     fn has_victim(&self, now: LogPosition) -> bool {
-        self.queues.iter().any(|queue| queue.age(now).is_some())
+        self.competing().iter().any(|queue| queue.age(now).is_some())
     }
 
-    fn bytes_of_group(views: &[Self], group: u8) -> u64 {
-        views.iter().filter(|view| view.class.group == group).map(Self::bytes).sum()
+    /// Returned items count, because they use their reserve.
+    pub(crate) fn bytes_of_group(views: &[Self], group: u8) -> u64 {
+        let own = views.iter().filter(|view| view.class.group == group);
+        own.flat_map(|view| &view.queues).map(|queue| queue.bytes).sum()
     }
 
     /// The reserves up to the last one that has had items. `views` are in ascending order.
@@ -186,6 +210,15 @@ pub(crate) struct Writer {
 }
 
 impl Shortage<'_> {
+    /// The class whose oldest returned item must lapse, because the rules find no victim.
+    pub(crate) fn last_resort(&self, reserves: &Reserves) -> Option<Class> {
+        let kept = self.groups_within(reserves);
+        let open = self.views.iter().filter(|view| kept >> view.class.group & 1 == 0);
+        let aged =
+            open.filter_map(|it| Some((it.queue(Segment::Returned).age(self.now)?, it.class)));
+        aged.max().map(|(_, class)| class)
+    }
+
     /// One bit for each group that stays within its reserve, and so loses no item.
     fn groups_within(&self, reserves: &Reserves) -> u32 {
         let is_within = |group: &u8| {

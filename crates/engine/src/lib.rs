@@ -120,19 +120,20 @@ pub use part::{Part, map_hash};
 pub use reader::Reader;
 pub use refused_flush::{has_flush, without_flushes};
 pub use removals::{
-    Cause, Fate, Gap, Horizon, KeyHistory, MassLoss, Removal, SessionEnds, is_session,
+    Cause, Ending, Fate, Gap, Horizon, KeyHistory, MASS_LOGOUT_MIN, MassLoss, Removal, SessionEnds,
+    is_part_of_session, is_session,
 };
 pub use reserves::{ReserveStats, Reserves};
 pub use share::{Share, Slice};
 pub use snapshot::{Chunk, CorruptSnapshot, Frozen, Restored, Restorer};
 pub use state_machine::StateMachine;
-pub use stats::{EngineStats, OnEviction};
+pub use stats::{EngineStats, OnEviction, ReturnedStats};
 pub use unavailable::{Full, Unavailable};
 pub use uses::{Use, Wake};
 pub use version::{
     STATE_VERSION, STATE_VERSION_BASE, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS,
     STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_READS,
-    STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS,
+    STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_RETURNS, STATE_VERSION_OF_SESSIONS,
 };
 
 /// The most commands one batch may carry: a position takes the low 12 bits of a [`CasUnique`].

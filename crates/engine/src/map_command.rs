@@ -75,8 +75,8 @@ pub struct ItemCopy<'a> {
     pub(crate) expiry: Expiry,
     pub(crate) cas: CasUnique,
     pub(crate) marks: Marks,
-    /// `Used` and `Rewritten` only together with an age.
+    /// `Used` and `Rewritten` only together with an age. `Protected` without one is `Returned`.
     pub(crate) segment: Segment,
-    /// By the giver's `Policy::clock`, if both clusters have state version 7.
+    /// By the giver's `Policy::clock`.
     pub(crate) age: Option<u64>,
 }

@@ -23,6 +23,7 @@ mod eviction;
 mod history;
 mod meta;
 mod removal;
+mod returns;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
@@ -37,6 +38,8 @@ pub(crate) struct Model {
     /// The order of the command's item.
     at: u64,
     policy: Policy,
+    /// From state version 11 on.
+    first_period: Option<u64>,
     items: BTreeMap<Vec<u8>, ModelItem>,
     pub(crate) evicted: u64,
     origins: BTreeMap<Origin, ModelOrigin>,
@@ -58,6 +61,8 @@ struct ModelItem {
     cas: u64,
     order: u64,
     segment: Segment,
+    /// The period of cluster time in which the item got its order.
+    period: u64,
     stale: bool,
     token: bool,
     base64: bool,
@@ -99,6 +104,7 @@ impl Model {
             self.policy.clear();
         }
         self.policy.adopt(self.version, LogPosition(index << 12), self.items.is_empty());
+        self.settle_returned();
         if let Some(state) = self.origins.get_mut(&origin) {
             state.last_active = now;
             state.kept.retain(|seq, _| acked < *seq);
@@ -158,12 +164,12 @@ impl Model {
             Command::Arithmetic(ref arithmetic) => self.arithmetic(arithmetic, at),
             Command::MetaGet(ref get) => self.meta_get(get, at),
             Command::Read { key, len_max, is_use } => self.read(key, len_max, is_use),
-            Command::Touch { key, expiry } => match self.touch(key, expiry) {
+            Command::Touch { key, expiry } => match self.touch(key, expiry, false) {
                 None => Outcome::NotFound,
                 Some(item) => Outcome::Touched { flags: item.flags, cas: item.cas },
             },
             Command::GetAndTouch { key, expiry } => {
-                self.touch(key, expiry).map_or(Outcome::NotFound, Outcome::Value)
+                self.touch(key, expiry, true).map_or(Outcome::NotFound, Outcome::Value)
             }
             Command::FlushAll { after_ms: 0 } => {
                 self.flush_at = None;
@@ -252,7 +258,7 @@ impl Model {
         }
         match (&old, mode) {
             (Some(_), StoreMode::Add) if cas.is_none() => {
-                self.renew(key);
+                self.note_touch(key, false);
                 return Outcome::NotStored;
             }
             (None, StoreMode::Replace | StoreMode::Append | StoreMode::Prepend) => {
@@ -326,10 +332,10 @@ impl Model {
         }
     }
 
-    fn touch(&mut self, key: &[u8], expiry: Expiry) -> Option<Item> {
+    fn touch(&mut self, key: &[u8], expiry: Expiry, is_read: bool) -> Option<Item> {
         let deadline = self.deadline(expiry);
         if deadline.is_ok() {
-            self.renew(key);
+            self.note_touch(key, is_read);
         }
         let item = self.items.get_mut(key)?;
         item.deadline = deadline.unwrap_or(Some(self.now));
@@ -383,7 +389,9 @@ impl Model {
         let is_drawn = self.policy.clock().is_none() && is_drawn(LogPosition(self.at));
         let is_used = is_drawn || self.items.contains_key(key);
         let segment = if is_used { self.segment_of_used() } else { Segment::Probation };
-        self.items.insert(key.to_vec(), ModelItem { segment, order: self.at, ..item });
+        let segment = if self.returns_by_write(key, &item) { Segment::Returned } else { segment };
+        let (order, period) = (self.at, self.period());
+        self.items.insert(key.to_vec(), ModelItem { segment, order, period, ..item });
         true
     }
 
@@ -397,6 +405,9 @@ impl Model {
     }
 
     fn protect(&mut self, key: &[u8], placed_at: LogPosition) -> Outcome {
+        if self.return_by_read(key) {
+            return Outcome::Done;
+        }
         let counts = self.policy.clock().is_some();
         match self.items.get_mut(key) {
             Some(item) if counts && item.segment == Segment::Probation => {
@@ -435,7 +446,8 @@ impl Model {
 
     fn evict(&mut self, spared: &[u8], writer: Option<Writer>) {
         if self.policy.clock().is_some() {
-            self.items.get_mut(spared).into_iter().for_each(|item| item.order = self.at);
+            let placed = (self.at, self.period());
+            self.items.get_mut(spared).into_iter().for_each(|it| (it.order, it.period) = placed);
             return self.evict_by_class(writer);
         }
         let others = self.items.iter().filter(|(key, _)| *key != spared);

@@ -112,7 +112,7 @@ impl Reader {
         self.shared.reserves.lock().1.clone()
     }
 
-    /// Whether expired or flushed items are left for later entries to reclaim.
+    /// Whether later entries have expired or flushed items to reclaim, or returned ones to place.
     pub fn has_dead_items(&self) -> bool {
         self.shared.has_dead_items.load(Ordering::Relaxed)
     }

@@ -1,4 +1,5 @@
-//! Takes the flushes out of a batch, for a cluster that forbids them (`-F`).
+//! Takes the flushes out of a batch, for a cluster that forbids them (`-F`), or whose users they
+//! would log out.
 //!
 //! A batch carries the commands of many clients, which must not fail because one of them flushes.
 //! So each flush is replaced by a conditional delete that finds nothing. Every release can apply
@@ -17,15 +18,20 @@ pub fn has_flush(body: &[u8]) -> bool {
     commands_of(body).any(|command| is_flush(&command))
 }
 
-/// The batch with a command without effect in place of each flush; `None` if it is corrupt.
-pub fn without_flushes(body: &[u8], state: &Reader) -> Option<Vec<u8>> {
+/// The batch with a command without effect in place of each flush, or step of one, that
+/// `is_refused`; `None` if the batch is corrupt.
+pub fn without_flushes(
+    body: &[u8],
+    state: &Reader,
+    is_refused: impl Fn(&Command<'_>) -> bool,
+) -> Option<Vec<u8>> {
     let batch = Batch::decode(body).ok()?;
     let (header, key) = (batch.header, own_key(state));
     let cas = Some(CasUnique(u64::MAX));
     let refused = Command::Delete(Delete { key: key.as_bytes(), cas, ..Delete::default() });
     let mut builder = BatchBuilder::raising(header.version);
     for command in batch.commands() {
-        builder.push(if is_flush(&command) { &refused } else { &command });
+        builder.push(if is_flush(&command) && is_refused(&command) { &refused } else { &command });
     }
     Some(builder.finish(header.origin, header.seq, header.acked))
 }
@@ -73,7 +79,7 @@ mod tests {
         }
         let body = builder.finish(Origin { node: 1, epoch: 1 }, 1, 0);
         let mut state = StateMachine::new();
-        let admitted = without_flushes(&body, &state.reader()).unwrap();
+        let admitted = without_flushes(&body, &state.reader(), |_| true).unwrap();
         assert!(has_flush(&body) && !has_flush(&admitted));
         assert_eq!(BatchHeader::check(&admitted), BatchHeader::check(&body));
         for (index, copy) in [(1, &admitted), (2, &body)] {

@@ -21,9 +21,10 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 
 pub(crate) use self::rank::Rank;
-pub use self::rank::is_session;
+pub use self::rank::{is_part_of_session, is_session};
 use self::records::Records;
-pub use self::sessions::{MassLoss, SessionEnds};
+pub use self::sessions::{MASS_LOGOUT_MIN, MassLoss, SessionEnds};
+use crate::eviction::Segment;
 use crate::hash::hash;
 use crate::item::Deadline;
 use crate::{Database, Item, LogPosition, Reader, Settings, UnixMillis};
@@ -47,6 +48,9 @@ pub enum Cause {
     Emptied,
     /// A new value was too large, or found no memory.
     WriteRefused,
+    /// `raftcached delete`, which invalidates the item with a deadline in the past so that it can
+    /// be told from a logout.
+    Cleared,
 }
 
 /// The end of an item.
@@ -110,6 +114,41 @@ pub struct KeyHistory {
     pub last_flush: Option<Removal>,
     /// The prefix of the key's reserve; empty for the session reserve.
     pub reserve: Option<Vec<u8>>,
+    /// Whether the key's item is protected as a session whose user has come back.
+    pub is_returned: bool,
+}
+
+/// Whether an application has ended a key's item on purpose, as by a logout.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Ending {
+    /// The time at which it has, as far as that is known.
+    pub at: Option<UnixMillis>,
+    /// The time from which the key's history has no gaps; `None` if there is no history.
+    pub known_since: Option<UnixMillis>,
+    /// Whether the item exists, and is protected as a session whose user has come back.
+    pub is_returned: bool,
+}
+
+impl KeyHistory {
+    /// Whether an application has ended the key's item on purpose.
+    pub fn ending(&self) -> Ending {
+        Ending {
+            at: self.ended_at(),
+            known_since: Some(self.horizon.at),
+            is_returned: self.is_returned,
+        }
+    }
+
+    pub(crate) fn ended_at(&self) -> Option<UnixMillis> {
+        let Fate::Removed(Removal { cause, at, .. }) = self.fate else { return None };
+        let is_on_purpose = match cause {
+            Cause::Deleted | Cause::PastDeadline | Cause::Renamed | Cause::Emptied => true,
+            // After a loss, a user's next page may store an empty session with a short TTL.
+            Cause::Expired => self.earlier_loss.is_none(),
+            Cause::Evicted | Cause::Flushed | Cause::WriteRefused | Cause::Cleared => false,
+        };
+        is_on_purpose.then_some(at)
+    }
 }
 
 /// The recent removals of one replica.
@@ -232,7 +271,9 @@ impl Reader {
             Some(slot) => gone(removals.end_of(slot.order, slot.deadline, times.flush_at)),
             None => gone(removals.records.get(hash)),
         };
+        let is_returned = slot.is_some_and(|slot| slot.bits.segment() == Segment::Returned);
         Some(KeyHistory {
+            is_returned: is_returned && matches!(fate, Fate::Exists(_)),
             fate,
             earlier_loss: removals.records.earlier_loss(hash, slot.is_some()),
             horizon: removals.horizon.or_overflow(removals.records.displaced_until(hash)),

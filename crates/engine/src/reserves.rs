@@ -74,6 +74,17 @@ impl Reserves {
         self.prefixes.iter().map(|(prefix, bytes)| (prefix.as_slice(), *bytes))
     }
 
+    /// Calls `stat` for `stats cluster` with each prefix, percent-encoded.
+    pub fn stats(&self, stat: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
+        for (number, (prefix, _)) in (1..).zip(self.iter()) {
+            let encode = |byte: &u8| match byte.is_ascii_graphic() && !br#"%\'""#.contains(byte) {
+                true => char::from(*byte).to_string(),
+                false => format!("%{byte:02X}"),
+            };
+            stat(&format!("reserve_{number}"), &prefix.iter().map(encode).collect::<String>());
+        }
+    }
+
     /// The bytes for [`Command::Reserve`](crate::Command::Reserve); never empty.
     pub fn encode(&self) -> Vec<u8> {
         let mut output = Vec::new();

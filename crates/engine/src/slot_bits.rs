@@ -9,11 +9,11 @@ use crate::{UnixMillis, Usage};
 /// An item's marks and segment, which are replicated, and its last use on this replica.
 ///
 /// ```text
-///   bits 31 to 29   28 and 27   26 and 25          24        23 to 0
-///   marks           segment     unreported reads   fetched   second of the last use
+///   bits 31 to 29   28 to 26   25 and 24          23        22 to 0
+///   marks           segment    unreported reads   fetched   second of the last use
 /// ```
 ///
-/// The second wraps after 194 days. Marks and segment need `&mut`, so no change of them is lost.
+/// The second wraps after 97 days. Marks and segment need `&mut`, so no change of them is lost.
 #[derive(Debug)]
 pub(crate) struct SlotBits(AtomicU32);
 
@@ -40,7 +40,9 @@ impl SlotBits {
             0 => Segment::Probation,
             1 => Segment::Protected,
             2 => Segment::Used,
-            _ => Segment::Rewritten,
+            3 => Segment::Rewritten,
+            4 => Segment::Returned,
+            _ => Segment::Lapsed,
         }
     }
 
@@ -64,6 +66,12 @@ impl SlotBits {
     pub(crate) fn count_read(&self) -> bool {
         let old = self.load();
         old & READS < 2 * READ && self.replace(old, old + READ) && old & READS == 0
+    }
+
+    /// Whether the item has unreported reads.
+    #[inline]
+    pub(crate) fn has_reads(&self) -> bool {
+        self.load() & READS != 0
     }
 
     /// Returns the number of unreported reads, and resets it.
@@ -107,11 +115,11 @@ fn second(at: UnixMillis) -> u32 {
 
 const MARKS_SHIFT: u32 = 29;
 const MARKS: u32 = u32::MAX << MARKS_SHIFT;
-const SEGMENT_SHIFT: u32 = 27;
-const SEGMENT: u32 = 3 << SEGMENT_SHIFT;
-const READ: u32 = 1 << 25;
+const SEGMENT_SHIFT: u32 = 26;
+const SEGMENT: u32 = 7 << SEGMENT_SHIFT;
+const READ: u32 = 1 << 24;
 const READS: u32 = 3 * READ;
-const FETCHED: u32 = 1 << 24;
+const FETCHED: u32 = 1 << 23;
 const SECOND: u32 = FETCHED - 1;
 /// A reader's time may be this far behind the last use, which then counts as "now".
 const BEHIND_MAX_S: u32 = 24 * 60 * 60;

@@ -3,7 +3,7 @@
 //! Snapshots are copy-on-write, so writes continue meanwhile. They list items in eviction order, so
 //! that a restored replica evicts like the others.
 //!
-//! # Format, versions 1 to 10
+//! # Format, versions 1 to 11
 //!
 //! Numbers are little-endian. A snapshot is a sequence of chunks, a chunk is a header and whole
 //! records. Equal states give equal bytes.
@@ -44,12 +44,16 @@
 //!  15 Item      as 7, rewritten
 //! In version 9, Policy can have a session reserve. In version 10, beside the outcome Skipped:
 //!  16 Chains    count u32, then the id u64 of each broken chain, oldest first
+//! and in version 11:
+//!  17 Returns   as in `eviction::returns`
+//!  18 Item      as 7, returned
+//!  19 Item      as 7, lapsed
 //! ```
 //!
-//! The order of records: one State; optionally a Limit, a Part, a Share, a Policy and Chains; the
-//! Items by `order` and stripe, oldest first; the Origins by node and epoch, each with its Batches,
-//! each with its Outcomes; one final End. A chunk ends as soon as its payload reaches 256 KiB, so
-//! the payload exceeds that length by one record at most.
+//! The order of records: one State; optionally a Limit, a Part, a Share, a Policy, Returns and
+//! Chains; the Items by `order` and stripe, oldest first; the Origins by node and epoch, each with
+//! its Batches, each with its Outcomes; one final End. A chunk ends as soon as its payload reaches
+//! 256 KiB, so the payload exceeds that length by one record at most.
 
 mod chunk;
 mod freeze;

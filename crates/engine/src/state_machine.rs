@@ -69,7 +69,7 @@ impl StateMachine {
         self.raise_version(batch.header.version);
         let before = self.cache.times.now;
         self.cache.advance(index, stamped_at, batch.header.command_count);
-        self.cache.advance_policy(self.version, index);
+        self.cache.advance_policy(self.version, index, batch.header.command_count);
         let now = self.cache.times.now;
         let applied = match self.origins.admit(&batch.header, before, now) {
             Admission::Known(outcomes) => Applied::Outcomes(outcomes),
@@ -213,6 +213,8 @@ impl StateMachine {
             bytes: self.cache.store.bytes(),
             sessions: self.cache.store.sessions.count,
             session_bytes: self.cache.store.sessions.bytes,
+            database_sessions: self.cache.store.sessions.of_databases(),
+            returned: self.cache.store.returned_stats(),
             memory_limit: self.cache.memory_limit(),
             evictions: counters.evicted_unexpired,
             evicted_unexpired: counters.evicted_unexpired,
@@ -245,7 +247,8 @@ impl StateMachine {
         let Items { shared, policy, .. } = &self.cache.store;
         shared.version.store(self.version, Ordering::Release);
         shared.clock.store(policy.clock().unwrap_or_default().0, Ordering::Release);
-        shared.has_dead_items.store(self.cache.dead_item().is_some(), Ordering::Relaxed);
+        let has_chores = self.cache.is_settling || self.cache.dead_item().is_some();
+        shared.has_dead_items.store(has_chores, Ordering::Relaxed);
         shared.uses.want(self.cache.wanted_uses(self.applied));
         self.cache.publish_reserves();
         shared.publish(self.stats(), self.cache.settings);

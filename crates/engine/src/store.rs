@@ -1,6 +1,7 @@
 //! The items and the orders over them, kept in step.
 
 mod distinct;
+mod returned;
 mod sessions;
 mod unsorted;
 
@@ -12,6 +13,7 @@ use std::sync::Arc;
 pub(crate) use self::sessions::HeldSessions;
 pub(crate) use self::unsorted::Unsorted;
 use crate::accounting::{MemoryRules, Totals};
+use crate::eviction::returns::{Returns, is_placeholder};
 use crate::eviction::{Class, Place, Policy, Queues, Segment, Shortage, Writer};
 use crate::hash::hash;
 use crate::ids::LogPosition;
@@ -29,6 +31,8 @@ pub(crate) struct Items {
     fronts: Tournament,
     pub(crate) queues: Queues,
     pub(crate) policy: Policy,
+    /// `None` before state version 11.
+    pub(crate) returns: Option<Returns>,
     totals: Totals,
     pub(crate) sessions: HeldSessions,
     pub(crate) rules: MemoryRules,
@@ -83,7 +87,7 @@ impl Items {
         let fronts = Tournament::new(shared.stripes().map(|_| Rank::NONE));
         let (queues, policy, totals, sessions, distinct) = Default::default();
         let rules = MemoryRules::First;
-        Self { shared, fronts, queues, policy, totals, sessions, rules, distinct }
+        Self { shared, fronts, queues, policy, returns: None, totals, sessions, rules, distinct }
     }
 
     pub(crate) fn totals(&self) -> Totals {
@@ -99,7 +103,17 @@ impl Items {
         Class::of(self.policy.reserves(), key, data_len)
     }
 
-    /// The segment of an item after a change of its value.
+    /// The segment of `old` after its value has changed. `value_len` is the shorter of both
+    /// lengths.
+    #[inline]
+    pub(crate) fn segment_after_write(&self, old: &ItemHead, value_len: usize) -> Segment {
+        match self.returns {
+            Some(_) => old.segment.after_write(value_len),
+            None => self.segment_of_rewritten(),
+        }
+    }
+
+    /// The segment of an item after a change of its value, before state version 11.
     #[inline]
     pub(crate) fn segment_of_rewritten(&self) -> Segment {
         match self.rules {
@@ -150,11 +164,19 @@ impl Items {
         (now, time): (LogPosition, UnixMillis),
         limit: u64,
     ) -> Option<ItemHead> {
-        let shortage = Shortage { views: self.queues.views(), writer, now, time, limit };
-        self.policy.evict(&shortage, |class, segment| {
-            let found = head_at(&self.shared, self.queues.front(class, segment)?)?;
-            Some((found, self.rules.item_bytes(found.data_len)))
-        })
+        loop {
+            let shortage = Shortage { views: self.queues.views(), writer, now, time, limit };
+            let victim = self.policy.evict(&shortage, |class, segment| {
+                let found = head_at(&self.shared, self.queues.front(class, segment)?)?;
+                Some((found, self.rules.item_bytes(found.data_len)))
+            });
+            if victim.is_some() {
+                return victim;
+            }
+            let class = shortage.last_resort(self.policy.reserves())?;
+            let oldest = self.at(self.queues.front(class, Segment::Returned)?)?;
+            self.place(&oldest, oldest.deadline, Segment::Lapsed, oldest.order);
+        }
     }
 
     /// Keeps the command at `now` from evicting the item that it is about to overwrite.
@@ -183,8 +205,19 @@ impl Items {
     /// Overwrites an item and makes it the newest.
     pub(crate) fn replace(&mut self, found: &ItemHead, version: Version) {
         self.distinct.forget(&version);
+        let keeps_reads = self.returns.is_some() && version.segment == Segment::Rewritten;
         // The old version is returned, so that its memory is freed outside of the lock.
-        self.change(found, |slot| std::mem::replace(slot, new_slot(version)));
+        let replaced = self.change(found, |slot| {
+            let old = std::mem::replace(slot, new_slot(version));
+            let was_read = keeps_reads
+                && old.bits.has_reads()
+                && !is_placeholder(old.data.value().len())
+                && slot.bits.count_read();
+            (old, was_read)
+        });
+        if replaced.is_some_and(|(_, was_read)| was_read) {
+            self.shared.uses.recall(found.hash);
+        }
     }
 
     /// Changes the item's deadline and its place in the queues.
@@ -195,10 +228,14 @@ impl Items {
         segment: Segment,
         order: LogPosition,
     ) {
-        self.change(found, |slot| {
+        let was_read = self.change(found, |slot| {
             (slot.deadline, slot.order) = (deadline, order);
             slot.bits.set_segment(segment);
+            slot.bits.has_reads()
         });
+        if was_read == Some(true) && self.returns.is_some() {
+            self.shared.uses.recall(found.hash);
+        }
     }
 
     /// Writes over the item's value, which keeps its length, and makes it the newest.
@@ -287,9 +324,10 @@ impl Items {
 
     /// Changes an item, which counts as a use, and makes the item the newest.
     fn update(&mut self, found: &ItemHead, change: impl FnOnce(&mut Slot)) {
-        let segment = self.segment_of_rewritten();
+        let earlier = self.returns.is_none().then(|| self.segment_of_rewritten());
         self.change(found, |slot| {
             change(slot);
+            let segment = earlier.unwrap_or(found.segment.after_write(slot.data.value().len()));
             slot.bits.set_segment(segment);
         });
     }
@@ -300,10 +338,11 @@ impl Items {
             let class = self.queues.class_of(slot, reserves);
             let (old, old_totals) = (Place::of(slot, class), Totals::of(slot));
             let (data_len, result) = (slot.data.len(), change(slot));
+            self.sessions.note_move(slot.data.key(), Some(old.segment), Some(slot.bits.segment()));
             // Most changes keep the length, on which the bytes and the class depend.
             let new = if slot.data.len() == data_len {
                 totals.replace(&old_totals, &old_totals.with_digest(slot.digest()));
-                Place { segment: slot.bits.segment(), order: slot.order, ..old }
+                Place { segment: slot.bits.segment().queue(), order: slot.order, ..old }
             } else {
                 totals.replace(&old_totals, &Totals::of(slot));
                 self.sessions.resize(slot, class.group, data_len);
@@ -366,7 +405,9 @@ impl Items {
         assert_eq!((totals, fronts), (self.totals, self.fronts.root()));
         let sessions = HeldSessions::of(&self.shared, self.policy.reserves());
         assert_eq!(sessions, HeldSessions { added: 0, ..self.sessions });
-        let used = self.queues.views().iter().filter(|view| view.bytes() != 0);
-        assert!(used.eq(Queues::of(&self.shared, self.policy.reserves()).views()));
+        let is_used = |view: &&crate::eviction::ClassView| view.queues != <[_; 5]>::default();
+        let queues = Queues::of(&self.shared, self.policy.reserves());
+        assert!(self.queues.views().iter().filter(is_used).eq(queues.views()));
+        assert_eq!(self.queues.returned, queues.returned);
     }
 }

@@ -5,8 +5,9 @@
 //! ```
 //!
 //! A read costs no entry: the item's slot counts it. While more than half of the memory is used,
-//! the item is also listed for the next report. A sweep over all slots finds the reads that were
-//! not listed, because the cache was emptier or the list was full.
+//! the item is also listed for the next report. So is a session that comes back, however empty the
+//! cache is, because a restart would forget the read. A sweep over all slots finds the reads that
+//! were not listed, because the cache was emptier or the list was full.
 
 use std::fmt;
 use std::ops::Range;
@@ -16,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::eviction::Segment;
+use crate::eviction::returns::{READ_OF_PLACEHOLDER, is_placeholder};
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::shared::{STRIPE_COUNT, Stripes};
@@ -48,6 +50,8 @@ pub(crate) struct WantedUses {
     pub(crate) unprotected: bool,
     /// Whether reads are reported now, and not just counted.
     pub(crate) is_due: bool,
+    /// Whether the reads of sessions that come back are reported, also while no others are.
+    pub(crate) returns: bool,
 }
 
 /// The items with reads that were not taken yet.
@@ -56,6 +60,7 @@ pub(crate) struct Uses {
     protected_before: AtomicU64,
     unprotected: AtomicBool,
     is_due: AtomicBool,
+    returns: AtomicBool,
     /// The hashes of the items.
     listed: Mutex<Vec<u64>>,
     has_unlisted: AtomicBool,
@@ -76,9 +81,14 @@ impl Uses {
     pub(crate) fn want(&self, wanted: WantedUses) {
         self.protected_before.store(wanted.protected_before.0, Ordering::Relaxed);
         self.unprotected.store(wanted.unprotected, Ordering::Relaxed);
-        if self.is_due.load(Ordering::Relaxed) != wanted.is_due {
+        let (is_due, returns) =
+            (self.is_due.load(Ordering::Relaxed), self.returns.load(Ordering::Relaxed));
+        if (is_due, returns) != (wanted.is_due, wanted.returns) {
             self.is_due.store(wanted.is_due, Ordering::Relaxed);
-            self.is_overdue.store(wanted.is_due, Ordering::Relaxed);
+            self.returns.store(wanted.returns, Ordering::Relaxed);
+            let wants_more = !is_due && wanted.is_due || !returns && wanted.returns;
+            self.has_unlisted.fetch_or(wants_more, Ordering::Relaxed);
+            self.is_overdue.store(wants_more, Ordering::Relaxed);
             self.wake();
         }
     }
@@ -86,20 +96,31 @@ impl Uses {
     /// Counts a read of the item, if it matters.
     #[inline]
     pub(crate) fn note(&self, slot: &Slot) {
-        let matters = if slot.bits.segment() == Segment::Protected {
+        let matters = if matches!(slot.bits.segment(), Segment::Protected | Segment::Returned) {
             slot.order.0 < self.protected_before.load(Ordering::Relaxed)
         } else {
             self.unprotected.load(Ordering::Relaxed)
         };
-        if matters && slot.bits.count_read() {
-            self.list(slot);
+        if matters && slot.bits.count_read() && self.is_wanted(slot) {
+            self.recall(hash(slot.data.key()));
         }
     }
 
-    fn list(&self, slot: &Slot) {
-        let listed = self.is_due.load(Ordering::Relaxed).then(|| self.listed.lock());
-        if let Some(mut listed) = listed.filter(|listed| listed.len() < BATCH_COMMANDS_MAX) {
-            listed.push(hash(slot.data.key()));
+    /// Whether the item's reads are reported now.
+    fn is_wanted(&self, slot: &Slot) -> bool {
+        self.is_due.load(Ordering::Relaxed) || self.is_return(slot)
+    }
+
+    fn is_return(&self, slot: &Slot) -> bool {
+        self.returns.load(Ordering::Relaxed)
+            && slot.bits.segment().returns_by_read(slot.data.key(), slot.data.value().len())
+    }
+
+    /// Lists an item for the next report, because it has been read, or has changed since.
+    pub(crate) fn recall(&self, hash: u64) {
+        let mut listed = self.listed.lock();
+        if listed.len() < BATCH_COMMANDS_MAX {
+            listed.push(hash);
             if listed.len() == 1 {
                 self.wake();
             }
@@ -114,11 +135,11 @@ impl Uses {
         for hash in listed {
             // To take the reads of other items with a similar hash does no harm.
             stripes.stripe(hash).read().find(hash, |slot| {
-                take_reads(slot, &mut uses);
+                self.take_reads(slot, &mut uses);
                 false
             });
         }
-        if !self.is_due.load(Ordering::Relaxed) {
+        if !self.is_due.load(Ordering::Relaxed) && !self.returns.load(Ordering::Relaxed) {
             return uses;
         }
         let (mut sweep, mut visited) = (self.sweep.lock(), 0);
@@ -131,7 +152,7 @@ impl Uses {
             && let Some(stripe) = sweep.next().and_then(|number| stripes.stripe_at(number))
         {
             for slot in stripe.read().iter() {
-                take_reads(slot, &mut uses);
+                self.take_reads(slot, &mut uses);
                 visited += 1;
             }
         }
@@ -149,12 +170,18 @@ impl Uses {
     fn wake(&self) {
         self.on_use.get().into_iter().for_each(|call| call());
     }
-}
 
-fn take_reads(slot: &Slot, uses: &mut Vec<Use>) {
-    let useful = if slot.bits.segment() == Segment::Probation { 2 } else { 1 };
-    for _ in 0..slot.bits.take_reads().min(useful) {
-        uses.push(Use { key: slot.data.key().into(), placed_at: slot.order });
+    fn take_reads(&self, slot: &Slot, uses: &mut Vec<Use>) {
+        if !slot.bits.has_reads() || !self.is_wanted(slot) {
+            return;
+        }
+        let is_short = is_placeholder(slot.data.value().len());
+        let is_marked = is_short && self.returns.load(Ordering::Relaxed);
+        let placed_at = if is_marked { READ_OF_PLACEHOLDER } else { slot.order };
+        let counts_twice = slot.bits.segment() == Segment::Probation && !self.is_return(slot);
+        for _ in 0..slot.bits.take_reads().min(1 + u32::from(counts_twice)) {
+            uses.push(Use { key: slot.data.key().into(), placed_at });
+        }
     }
 }
 

@@ -9,7 +9,7 @@
 //! `version_of`. Until the upgrade is finished, clients that send it get `Unavailable::TooNew`.
 
 /// The newest state version that this program reads.
-pub const STATE_VERSION: u8 = if cfg!(newer) { 11 } else { 10 };
+pub const STATE_VERSION: u8 = if cfg!(newer) { 12 } else { 11 };
 
 /// The state version of the last release. A cluster below it raises itself. Until then it serves, but
 /// neither moves keys nor changes its reserves.
@@ -37,6 +37,9 @@ pub const STATE_VERSION_OF_SESSIONS: u8 = 9;
 
 /// The first state version with logged reads and their chains.
 pub const STATE_VERSION_OF_READS: u8 = 10;
+
+/// The first state version that protects the sessions that came back: see `eviction::returns`.
+pub const STATE_VERSION_OF_RETURNS: u8 = 11;
 
 #[cfg(test)]
 mod tests {

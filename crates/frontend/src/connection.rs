@@ -100,7 +100,7 @@ pub(crate) async fn serve<B: Backend>(
                 connection.wait(Need::Flush).await?;
                 connection.wait_for_memory(len).await;
             }
-            Need::Barrier | Need::Certs | Need::Page | Need::Room | Need::Stats => {
+            Need::Barrier | Need::Certs | Need::Endings | Need::Page | Need::Room | Need::Stats => {
                 connection.wait(Need::Flush).await?;
                 // The request may have been dropped meanwhile.
                 if connection.input.len() != 0 {
@@ -305,6 +305,10 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             Need::Certs => {
                 WaitResult::Certs(self.shared.refresh_certs().await.map_err(|it| it.to_string()))
             }
+            Need::Endings => {
+                let keys = std::mem::take(&mut self.session.asked_keys);
+                WaitResult::Endings(Box::pin(backend.endings(keys)).await)
+            }
             Need::Page => WaitResult::Page(self.wait_for_cluster(Session::poll_page).await),
             Need::Stats => {
                 Box::pin(backend.refresh_stats()).await;
@@ -359,6 +363,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             | Need::AnAnswer
             | Need::Barrier
             | Need::Certs
+            | Need::Endings
             | Need::Company
             | Need::Memory(_)
             | Need::Page
@@ -545,6 +550,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             Need::Input => return self.poll_input(cx, flushed),
             Need::Barrier
             | Need::Certs
+            | Need::Endings
             | Need::Flush
             | Need::Memory(_)
             | Need::Page

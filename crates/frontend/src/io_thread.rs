@@ -146,6 +146,9 @@ impl<B: Backend> IoThread<B> {
             let stream =
                 Box::pin(handshake((&tls, &turns), stream, entry.address(), &context)).await;
             if let Some(mut stream) = stream {
+                if let Some(chain) = stream.get_ref().1.peer_certificates() {
+                    tls.clients.add(chain, &entry);
+                }
                 let served = connection::serve(&mut stream, backend, context.clone(), entry).await;
                 match served {
                     // Send `close_notify`, so that the client can tell the end from a truncation.

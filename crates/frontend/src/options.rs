@@ -27,6 +27,8 @@ pub struct FrontendConfig {
     pub backlog: i32,
     /// Largest item in bytes as memcached counts it (`-I`): header, key and value.
     pub item_len_max: usize,
+    /// Whether a higher limit of the cluster replaces `item_len_max`, because `-I` is not set.
+    pub follows_item_len_max: bool,
     /// Bytes that all connections together may hold for partial requests and unread replies
     /// (`-o read_buf_mem_limit`). The first 32 KiB of each connection count, but are never refused.
     pub buffers_len_max: usize,
@@ -122,6 +124,7 @@ impl Default for FrontendConfig {
             maxconns_fast: true,
             backlog: 1024,
             item_len_max: 1024 * 1024,
+            follows_item_len_max: false,
             buffers_len_max: 256 * 1024 * 1024,
             requests_per_turn: 1024,
             operation_budget: Duration::from_secs(2),

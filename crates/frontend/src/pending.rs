@@ -299,7 +299,7 @@ where
             (PendingReply::Tell { reply_to, kind: Kind::Flush }, Ok(outcome))
                 if outcome.refuses_flush() =>
             {
-                reply_to.error(ProtocolError::FlushNotAllowed, output.bytes());
+                reply_to.error(ProtocolError::FlushRefused, output.bytes());
             }
             (PendingReply::Tell { reply_to, kind }, Ok(outcome)) => {
                 let outcome = match (kind, outcome) {

@@ -6,8 +6,8 @@ use std::task::Context;
 use std::time::Instant;
 
 use engine::{
-    Arithmetic, Backend, Command, Database, Delete, Expiry, Full, Item, KEY_LEN_MAX, Listing,
-    Lookup, Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
+    Arithmetic, Backend, Command, Database, Delete, Ending, Expiry, Full, Item, KEY_LEN_MAX,
+    Listing, Lookup, Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
 };
 use protocol::{
     Admin, Keys, Limits, Parsed, Parser, ProtocolError, Refusal, ReplyTo, Request, RespError,
@@ -32,6 +32,8 @@ mod admin;
 mod audit;
 mod auth;
 mod dump;
+mod ended;
+mod item_limit;
 mod keys;
 pub(crate) mod log;
 mod logged;
@@ -55,6 +57,8 @@ pub(crate) struct Session<B: Backend> {
     context: IoThreadState,
     parser: Parser,
     limits: Limits,
+    /// Set until an endpoint without `-I` has learnt the cluster's limit.
+    lacks_item_limit: bool,
     pub(crate) output: Output,
     pending: Pending<B::Proposal>,
     pub(crate) marks: marks::InputMarks,
@@ -78,6 +82,8 @@ pub(crate) struct Session<B: Backend> {
     is_watch_refused: bool,
     /// The keyspace. Requests have the client's keys, and the backend gets those of the items.
     database: Database,
+    /// The keys for [`Need::Endings`].
+    pub(crate) asked_keys: Vec<Vec<u8>>,
     /// The dump that the request at the front of the input has begun.
     dump: Option<Box<dump::Dump>>,
     /// Set when the connection closes after the replies that are pending.
@@ -118,6 +124,8 @@ pub(crate) enum Need {
     Company,
     /// The end: all requests are executed. Close after the replies to pending writes.
     Close,
+    /// The history of [`Session::asked_keys`]; ends with [`WaitResult::Endings`].
+    Endings,
     /// The client's reading of the buffered replies.
     Flush,
     /// More input.
@@ -161,6 +169,8 @@ pub(crate) enum WaitResult {
     Barrier(Result<UnixMillis, Unavailable>),
     /// The result of reloading the certificates: whether they changed, or the error text.
     Certs(Result<bool, String>),
+    /// One answer for each key.
+    Endings(Result<Vec<Ending>, Unavailable>),
     /// The next page of the dump; `None` at its end.
     Page(Result<Option<Page>, Unavailable>),
     /// The backend's figures are fresh.
@@ -204,6 +214,8 @@ impl<B: Backend> Session<B> {
         parser.set_database(context.client.database);
         let logs_requests = !context.is_operator && log::is_enabled();
         Self {
+            lacks_item_limit: options.follows_item_len_max,
+            asked_keys: Vec::new(),
             logs_requests,
             must_log: logs_requests,
             backend,
@@ -320,6 +332,9 @@ impl<B: Backend> Session<B> {
     /// Executes requests from the front of `input` until something has to be waited for.
     pub(crate) fn step(&mut self, input: &mut InputBuffer) -> Need {
         self.logging.follows_write = false;
+        if self.lacks_item_limit {
+            self.follow_item_limit();
+        }
         self.marks.consume(input, self.marks.skipped);
         loop {
             if self.marks.skipped != 0 {
@@ -393,6 +408,9 @@ impl<B: Backend> Session<B> {
             Ok(None) => Err(Need::Input),
             Ok(Some(parsed)) if self.pending.is_empty() => self.dispatch(parsed, input),
             Ok(Some(parsed)) => self.overlap(parsed, input),
+            Err(refusal) if is_too_large(refusal.error) && self.follow_item_limit() => {
+                self.front(input)
+            }
             Err(refusal) => self.refuse(refusal, input).map(|()| refusal.consumed),
         }
     }
@@ -468,6 +486,7 @@ impl<B: Backend> Session<B> {
             }
             Request::FlushAll { expiry } => self.write(lower::flush_all(expiry), reply_to),
             Request::CacheMemlimit { megabytes } => self.limit_memory(megabytes, reply_to),
+            Request::Ended { keys } => self.ended(keys, reply_to),
             Request::RefreshCerts => self.refresh_certs(reply_to),
             Request::Resp(_) => unreachable!("`front` passes these to `execute_resp`"),
             Request::Watch { topics } => self.watch(topics, reply_to),
@@ -506,7 +525,8 @@ impl<B: Backend> Session<B> {
         if self.has_chain() {
             return Err(Need::AllAnswers);
         }
-        if let Some(key) = delete {
+        // The cluster may allow the size, and the old item then is as good as before.
+        if let Some(key) = delete.filter(|_| !self.lacks_item_limit) {
             let mut buffer = [0; KEY_LEN_MAX];
             let key = decode_key(key, base64, &mut buffer);
             let command = Command::Delete(Delete { key, ..Delete::default() });

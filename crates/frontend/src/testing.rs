@@ -334,6 +334,14 @@ impl Backend for OneNode {
         self.0.reader.stats()
     }
 
+    fn item_len_max(&self) -> Option<u64> {
+        None
+    }
+
+    async fn endings(&self, keys: Vec<Vec<u8>>) -> Result<Vec<engine::Ending>, Unavailable> {
+        Ok(vec![engine::Ending::default(); keys.len()])
+    }
+
     fn memory_limit_max(&self) -> u64 {
         self.0.reader.settings().memory_limit
     }

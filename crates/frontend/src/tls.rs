@@ -7,10 +7,11 @@
 //! ```
 //!
 //! TLS 1.2 and 1.3 are supported; a lower minimum version is raised to 1.2. Open connections keep
-//! the certificate that they began with. A session can be resumed only until the certificates
-//! change.
+//! the certificate that they began with, but end once their client's CA is removed. A session can
+//! be resumed only until the certificates change.
 
 mod ciphers;
+mod clients;
 mod files;
 
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 pub use files::BadFile;
 
+use clients::Clients;
 use files::{FileBytes, bad};
 
 /// Options for TLS (`-Z`).
@@ -102,6 +104,7 @@ pub struct ClientTls {
     current: Mutex<Material>,
     /// Serializes reloads, so that the files that were read last are in force.
     reading: Mutex<()>,
+    pub(crate) clients: Clients,
 }
 
 /// The TLS configuration of new connections.
@@ -110,6 +113,7 @@ struct Material {
     /// Contents of the files, to notice that they have changed.
     bytes: FileBytes,
     config: Arc<ServerConfig>,
+    verifier: Arc<dyn ClientCertVerifier>,
     chain: Vec<Vec<u8>>,
     /// When the files were last loaded, or found unchanged on request.
     read_at: Instant,
@@ -128,11 +132,11 @@ impl ClientTls {
         let material = Material::new(FileBytes::read(&options)?, &options)?;
         files::warn_of_readable_key(&options.key);
         let (current, reading) = (Mutex::new(material), Mutex::default());
-        Ok(Arc::new(Self { options, current, reading }))
+        Ok(Arc::new(Self { options, current, reading, clients: Clients::default() }))
     }
 
-    /// Reloads the files for new connections, and returns whether they have changed. Blocks on disk
-    /// I/O.
+    /// Reloads the files, closes the connections of clients whose CA is gone, and returns whether
+    /// the files have changed. Blocks on disk I/O.
     ///
     /// # Errors
     ///
@@ -140,10 +144,12 @@ impl ClientTls {
     pub fn reload(&self) -> Result<bool, TlsError> {
         let has_changed = self.reload_if_changed()?;
         self.current.lock().read_at = Instant::now();
+        self.close_distrusted();
         Ok(has_changed)
     }
 
-    /// As [`ClientTls::reload`], but unchanged files do not count as a refresh.
+    /// As [`ClientTls::reload`], but unchanged files do not count as a refresh. Only they close
+    /// connections, because a file that is half written lacks CAs.
     ///
     /// # Errors
     ///
@@ -153,6 +159,7 @@ impl ClientTls {
         let bytes = FileBytes::read(&self.options)?;
         if bytes == self.current.lock().bytes {
             // Keep the configuration, so that clients can still resume their sessions.
+            self.close_distrusted();
             return Ok(false);
         }
         let material = Material::new(bytes, &self.options)?;
@@ -160,6 +167,11 @@ impl ClientTls {
         *self.current.lock() = material;
         tracing::info!("new certificates loaded for connections of clients");
         Ok(true)
+    }
+
+    fn close_distrusted(&self) {
+        let verifier = Arc::clone(&self.current.lock().verifier);
+        self.clients.close_distrusted(&verifier);
     }
 
     /// The certificates that new connections are shown, in DER, the endpoint's own first.
@@ -202,7 +214,7 @@ impl Material {
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
             .map_err(TlsError::Nothing)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(Arc::clone(&verifier))
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
         if options.session_cache {
             config.session_storage = ServerSessionMemoryCache::new(SESSION_COUNT_MAX);
@@ -210,7 +222,7 @@ impl Material {
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
-        Ok(Self { bytes, config: Arc::new(config), chain, read_at: Instant::now() })
+        Ok(Self { bytes, config: Arc::new(config), verifier, chain, read_at: Instant::now() })
     }
 }
 

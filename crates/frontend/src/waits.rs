@@ -76,6 +76,7 @@ impl RequestKind {
             | Request::CacheMemlimit { .. }
             | Request::Dump { .. }
             | Request::FlushAll { .. }
+            | Request::Ended { .. }
             | Request::RefreshCerts
             | Request::Watch { .. } => Self::Other,
         }

@@ -10,6 +10,9 @@ impl Database {
     /// The keyspace of memcached clients, in which each connection begins.
     pub const FIRST: Self = Self(0);
 
+    /// The number of databases.
+    pub const COUNT: usize = PREFIXES.len();
+
     /// `None` unless `number` is 0 to 15.
     pub fn new(number: u8) -> Option<Self> {
         (usize::from(number) < PREFIXES.len()).then_some(Self(number))
@@ -21,8 +24,17 @@ impl Database {
     }
 
     /// The database of an item's key, and the key as that database's clients know it.
+    #[inline]
     pub fn split(stored: &[u8]) -> (Self, &[u8]) {
-        let others = (0..).zip(PREFIXES).skip(1).take_while(|_| stored.starts_with(b"~db"));
+        if stored.starts_with(b"~db") {
+            Self::split_prefixed(stored)
+        } else {
+            (Self::FIRST, stored)
+        }
+    }
+
+    fn split_prefixed(stored: &[u8]) -> (Self, &[u8]) {
+        let others = (0..).zip(PREFIXES).skip(1);
         let mut rests = others.filter_map(|(number, prefix)| {
             Some((Self(number), stored.strip_prefix(prefix.as_bytes())?))
         });

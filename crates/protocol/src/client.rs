@@ -106,6 +106,16 @@ impl Dialect {
         }
     }
 
+    /// Appends raftcached's request `ended`.
+    pub fn put_ended(keys: &[&[u8]], out: &mut Vec<u8>) {
+        out.extend_from_slice(b"ended");
+        for key in keys {
+            out.push(b' ');
+            base64::encode(key, out);
+        }
+        out.extend_from_slice(b"\r\n");
+    }
+
     /// Appends the line of the meta command `letter`, with the key in base64 if it needs that.
     pub fn put_meta(self, letter: u8, key: &[u8], arguments: &str, out: &mut Vec<u8>) {
         out.extend([if self == Self::Full { b'x' } else { b'm' }, letter, b' ']);

@@ -67,6 +67,8 @@ pub enum ProtocolError {
     DuplicateMetaFlag,
     /// The operator has forbidden `flush_all` (`-F`).
     FlushNotAllowed,
+    /// The cluster has refused a flush, because it has many sessions, or `-F` on all voters.
+    FlushRefused,
     /// A get whose line is longer than [`crate::GET_LINE_LEN_MAX`].
     GetLineTooLong,
     /// Another line that is longer than [`crate::LINE_LEN_MAX`].
@@ -139,6 +141,10 @@ impl ProtocolError {
             Self::CrawlerClass => "BADCLASS invalid class id",
             Self::DuplicateMetaFlag => "CLIENT_ERROR duplicate flag",
             Self::FlushNotAllowed => "CLIENT_ERROR flush_all not allowed",
+            Self::FlushRefused => {
+                "CLIENT_ERROR flush_all not allowed, to protect sessions: run raftcached delete \
+                 --all with --keep-sessions, or with --end-sessions to log everybody out"
+            }
             Self::GetLineTooLong => "CLIENT_ERROR line is longer than 8 MiB: ask for fewer keys",
             Self::LineTooLong => "CLIENT_ERROR line is longer than 2048 bytes",
             Self::MemlimitNotMegabytes => {

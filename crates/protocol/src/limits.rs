@@ -64,3 +64,6 @@ pub const RESP_ARGUMENTS_MAX: usize = 256 * 1024;
 /// Bytes by which a Redis command may exceed [`Limits::item_len_max`]: room for the keys of over
 /// 100,000 sessions.
 pub const RESP_REQUEST_EXTRA_LEN: usize = 15 * 1024 * 1024;
+
+/// The keys of one `ended`. So many of the longest fit into one call between nodes.
+pub const ENDED_KEYS_MAX: usize = 250;

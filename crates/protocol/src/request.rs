@@ -65,6 +65,11 @@ pub enum Request<'a> {
     },
     /// `refresh_certs`.
     RefreshCerts,
+    /// `ended`, by which `raftcached restore` asks which items applications have ended on purpose.
+    Ended {
+        /// Up to [`crate::ENDED_KEYS_MAX`] keys, each in valid base64.
+        keys: Keys<'a>,
+    },
     /// A Redis command that is none of the other requests.
     Resp(RespRequest<'a>),
     /// `set`, `add`, `replace`, `append`, `prepend`, `cas`, `ms`.

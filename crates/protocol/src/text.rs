@@ -66,11 +66,11 @@ pub(crate) fn skip_line(input: &[u8]) -> Step<'static> {
     Step::refused(ProtocolError::GetLineTooLong, ReplyTo::Text(NOREPLY), len)
 }
 
-/// Whether `input` begins like a get, the only kind of line that may exceed `LINE_LEN_MAX`.
+/// Whether `input` begins like a line with many keys, which may exceed `LINE_LEN_MAX`.
 fn starts_like_get(input: &[u8]) -> bool {
     let spaces = input.iter().take_while(|byte| **byte == b' ').count();
     let command = input.get(spaces..).unwrap_or_default();
-    let prefixes: [&[u8]; 4] = [b"get ", b"gets ", b"gat ", b"gats "];
+    let prefixes: [&[u8]; 5] = [b"get ", b"gets ", b"gat ", b"gats ", b"ended "];
     spaces <= LEADING_SPACES_MAX && prefixes.iter().any(|prefix| command.starts_with(prefix))
 }
 
@@ -113,6 +113,7 @@ impl<'a> CommandLine<'a, '_> {
             }
             (b"decr", 2 | 3) => self.answer(arithmetic(Direction::Decrement, &arguments), reply),
             (b"delete", 1..=3) => self.delete(&arguments),
+            (b"ended", _) => self.answer(admin::ended(words), REPLY),
             (b"flush_all", 0..=2) => self.answer(flush_all(&arguments), reply),
             (b"gat", _) => self.get_and_touch(words, false),
             (b"gats", _) => self.get_and_touch(words, true),

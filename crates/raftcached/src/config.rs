@@ -10,6 +10,7 @@ pub(crate) mod listen_address;
 pub(crate) mod node_options;
 mod option_error;
 pub(crate) mod options;
+pub(crate) mod protection;
 pub(crate) mod secrets;
 pub(crate) mod values;
 
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use engine::Reserves;
 use replication::status::prefix_text;
-use replication::{DataDir, SEGMENT_LEN_DEFAULT, Timing};
+use replication::{DataDir, LogLimits, SEGMENT_LEN_DEFAULT, Timing, Unset};
 
 use replication::tls::PeerTlsFiles;
 
@@ -72,6 +73,9 @@ pub(crate) struct Config {
     pub(crate) reserves: Reserves,
     /// 1 KiB to 1 GiB, and at most half of `memory_limit`.
     pub(crate) item_len_max: u64,
+    pub(crate) unset: Unset,
+    pub(crate) allows_flush: bool,
+    pub(crate) log_limits: LogLimits,
     pub(crate) verbosity: u8,
     pub(crate) log_format: values::LogFormat,
     pub(crate) exit_on_stdin_eof: bool,
@@ -113,6 +117,13 @@ impl TryFrom<Options> for Config {
             drain_time_ms: drain_time(&options)?,
             drain_delay: drain_delay(&options)?,
             reserves: reserves(&options, memory_limit)?,
+            unset: Unset {
+                memory_limit: options.memory_limit.is_none(),
+                item_len_max: options.max_item_size.is_none(),
+                session_reserve: options.session_reserve.is_none(),
+            },
+            allows_flush: options.allow_flush.unwrap_or(false),
+            log_limits: log_limits(&options),
             begin_from: options.begin_from,
             memory_limit,
             evict: !options.disable_evictions.unwrap_or(false),
@@ -302,6 +313,12 @@ fn reserves(options: &Options, memory_limit: u64) -> Result<Reserves, OptionErro
     let too_many = || format!("--reserve: give at most {} prefixes", Reserves::COUNT_MAX);
     let reserves = Reserves::new(by_prefix).ok_or_else(|| OptionError(too_many()))?;
     Ok(reserves.with_sessions(options.session_reserve.unwrap_or_default().0))
+}
+
+fn log_limits(options: &Options) -> LogLimits {
+    let usual = LogLimits::default();
+    let erase_every = options.erase_every.map(|time| Duration::from_millis(time.0));
+    LogLimits { erase_every: erase_every.unwrap_or(usual.erase_every), ..usual }
 }
 
 fn advertise(option: &str, given: Option<HostPort>) -> Result<Option<HostPort>, OptionError> {

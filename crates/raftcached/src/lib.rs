@@ -29,7 +29,7 @@ use crate::commands::cli::{Cli, CliCommand};
 use crate::commands::drop_in::Invocation;
 use crate::commands::{
     agent, bench, cert, convert, dev, drain, drop_in, explain, generate, health, member, server,
-    status, top, transfer,
+    several, status, top, transfer,
 };
 use crate::config::options::Options;
 use crate::config::secrets;
@@ -75,6 +75,10 @@ fn run_command() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return refused(&error, words),
     };
+    if let Some(why) = is_tool(words).then(|| several::ambiguity(words)).flatten() {
+        print_error(format_args!("raftcached: {why}"));
+        return ExitCode::from(member::Exit::Usage as u8);
+    }
     let as_memcached = matches!(invocation, Invocation::AsMemcached(_));
     let check_words = |options: &Options| match invocation {
         Invocation::Command(_) => drop_in::refuse_stray(&options.ignored),

@@ -147,8 +147,9 @@ fn the_environment_is_read_as_people_write_it() -> Result<()> {
         ("RAFTCACHED_DATA_DIR", "\"data\" ", 64, "remove the quotation marks"),
         ("RAFTCACHED_PIDFILE", "~/pid", 0, "only a shell expands ~"),
         ("RAFTCACHED_SECRET_FILE", "s\r", 64, "warning: RAFTCACHED_SECRET_FILE is \"s\\r\""),
-        ("MEMCACHED_SASL_PWDB", " users", 0, "warning: MEMCACHED_SASL_PWDB"),
-        ("RAFTCACHED_AGENT_CLUSTER", "127.0.0.1:1", 0, "run raftcached agent"),
+        ("MEMCACHED_SASL_PWDB", " users", 64, "warning: MEMCACHED_SASL_PWDB"),
+        ("RAFTCACHED_AGENT_CLUSTER", "127.0.0.1:1", 64, "run raftcached agent"),
+        ("RAFTCACHED_JION", "127.0.0.1:1", 64, "would run alone: set RAFTCACHED_JOIN"),
     ];
     for (name, value, want, text) in cases {
         let (status, shown) = raftcached(&["server", "--check"], &[(name, value)])?;

@@ -3,6 +3,7 @@
 
 pub(crate) mod agents;
 mod copies;
+mod flushes;
 pub(crate) mod limits;
 mod own;
 mod readiness;
@@ -32,12 +33,25 @@ use crate::members::Members;
 pub(crate) struct Options {
     pub(crate) settings: Settings,
     pub(crate) reserves: Reserves,
+    pub(crate) unset: Unset,
+    pub(crate) allows_flush: bool,
     /// How many nodes the option `--join` names.
     pub(crate) named: usize,
     /// The option `--bootstrap-expect`, or 0.
     pub(crate) founders: usize,
     pub(crate) waits_for_map: bool,
     pub(crate) of_clients: Vec<String>,
+}
+
+/// The options that a node was started without. It never lowers the cluster's value for them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Unset {
+    /// `-m`
+    pub memory_limit: bool,
+    /// `-I`
+    pub item_len_max: bool,
+    /// `--session-reserve`, which ends once the cluster protects sessions without it.
+    pub session_reserve: bool,
 }
 
 /// What this node knows of itself and of the others. Each module adds the methods for one subject.
@@ -56,6 +70,7 @@ pub(crate) struct NodeFacts {
     /// As of the last roll call, because the check takes system calls.
     pub(crate) lacks_descriptors: AtomicBool,
     pub(crate) clients: OnceLock<Clients>,
+    flush_refusal: Mutex<Option<flushes::Refusal>>,
 }
 
 /// Callbacks that describe the clients of this node, because this crate does not know them.
@@ -95,6 +110,7 @@ impl NodeFacts {
             calling_shard: Mutex::default(),
             lacks_descriptors: AtomicBool::new(false),
             clients,
+            flush_refusal: Mutex::default(),
         }
     }
 }

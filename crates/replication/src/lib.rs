@@ -61,6 +61,7 @@ pub use client::route::reads::Prefetched;
 pub use client::route::writes::RoutedProposal;
 pub use consensus::raft::StartError;
 pub use consensus::raft::storage::data_dir::{DataDir, DataDirError, Durability};
+pub use facts::Unset;
 pub use facts::view::View;
 pub use members::error::MemberError;
 pub use members::plan::MemberChange;

@@ -20,7 +20,6 @@ pub(crate) mod admit;
 pub(crate) mod backoff;
 pub(crate) mod call_back;
 pub(crate) mod change;
-pub(crate) mod disks;
 pub(crate) mod error;
 pub(crate) mod fitness;
 mod founder;

@@ -30,7 +30,7 @@ pub use verdict::Severity;
 pub use crate::facts::ClientFigures;
 use crate::facts::NodeFacts;
 pub use crate::facts::agents::MOVES_ITEMS;
-pub use crate::facts::sessions::{SessionLoss, SessionStatus};
+pub use crate::facts::sessions::{ReturnedSessions, SessionLoss, SessionStatus};
 pub use crate::words::{percent, prefix_text};
 
 /// Gathers a [`ClusterStatus`], which may wait for silent members.

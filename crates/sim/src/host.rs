@@ -216,6 +216,8 @@ impl Host {
                 ..engine::Settings::default()
             },
             reserves: self.reserves(setup),
+            unset: replication::Unset::default(),
+            allows_flush: true,
             waits_for_map: false,
             client_options: Vec::new(),
             version: "sim".to_owned(),
@@ -548,7 +550,11 @@ fn log_limits(setup: &Setup) -> LogLimits {
     if setup.is_healthy() {
         return LogLimits::default();
     }
-    LogLimits { memory_len_max: 16 * 1024, snapshot_every: 24 * 1024 }
+    LogLimits {
+        memory_len_max: 16 * 1024,
+        snapshot_every: 24 * 1024,
+        erase_every: Duration::from_secs(3),
+    }
 }
 
 /// The wall clock at the start of a run, a date in 2026.

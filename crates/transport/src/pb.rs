@@ -1039,7 +1039,7 @@ pub struct StatusReply {
     /// JSON: the agents of `agents` and those that have stopped calling, with their recent traffic.
     #[prost(string, tag = "80")]
     pub agent_records: ::prost::alloc::string::String,
-    /// The node's `--session-reserve`, which `reserves` leaves out.
+    /// The node's `--session-reserve`, which `reserves` leaves out; absent: it keeps the cluster's.
     #[prost(uint32, optional, tag = "90")]
     pub session_percent: ::core::option::Option<u32>,
     /// For members.
@@ -1051,6 +1051,26 @@ pub struct StatusReply {
     /// Whether an agent with --move-from has called this node lately.
     #[prost(bool, tag = "93")]
     pub has_moving_agent: bool,
+    /// The sessions in each database, by its number; empty: not reported.
+    #[prost(uint64, repeated, tag = "94")]
+    pub database_sessions: ::prost::alloc::vec::Vec<u64>,
+    /// For members: the last flush that this node has refused as the leader, if that was recent.
+    #[prost(message, optional, tag = "95")]
+    pub refused_flush: ::core::option::Option<RefusedFlush>,
+    /// The cluster's limit on the size of an item; 0: not reported.
+    #[prost(uint64, tag = "96")]
+    pub item_len_max: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedFlush {
+    #[prost(uint64, tag = "1")]
+    pub age_ms: u64,
+    /// The sessions that it would have ended.
+    #[prost(uint64, tag = "2")]
+    pub sessions: u64,
+    /// All flushes that the node has refused for that reason.
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
 }
 /// A node's --leader-priority, and what a leader does about higher ones.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1167,6 +1187,11 @@ pub struct Limits {
     pub evict: bool,
     #[prost(uint64, tag = "3")]
     pub item_len_max: u64,
+    /// The node has no `-m`, or no `-I`, and so follows a higher limit of its cluster.
+    #[prost(bool, tag = "4")]
+    pub follows_memory_limit: bool,
+    #[prost(bool, tag = "5")]
+    pub follows_item_len_max: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientFigures {
@@ -1295,12 +1320,28 @@ pub mod move_leader_reply {
 pub struct ExplainRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
+    /// Instead of `key`: asks only whether applications have ended the items of these keys.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainReply {
     /// This replica's knowledge, in the JSON of the reply to POST /v1/explain.
     #[prost(string, tag = "1")]
     pub explanation: ::prost::alloc::string::String,
+    /// One for each of `keys`; empty: not reported.
+    #[prost(message, repeated, tag = "2")]
+    pub endings: ::prost::alloc::vec::Vec<Ending>,
+}
+/// As `Ending` in crate `engine`, in milliseconds since 1970; 0: none.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Ending {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub known_since_ms: u64,
+    #[prost(bool, tag = "3")]
+    pub is_returned: bool,
 }
 /// Log entries and heartbeats, in order; one reply for each request, in order. Stays open.
 pub const APPEND: Call<AppendRequest, AppendReply> = Call::new(

@@ -164,6 +164,11 @@ impl Preparer {
         state.ready.is_some() || !state.full || state.closing
     }
 
+    /// Whether the next segment is ready.
+    pub(crate) fn has_spare(&self) -> bool {
+        self.state.lock().ready.is_some()
+    }
+
     /// Whether there is no space for the segment that will be wanted next.
     pub(crate) fn is_short(&self) -> bool {
         self.state.lock().full

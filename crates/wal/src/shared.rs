@@ -1,5 +1,7 @@
 //! The state that the threads of a log share.
 
+use std::sync::atomic::AtomicBool;
+
 use parking_lot::Mutex;
 
 use crate::preparer::Preparer;
@@ -11,4 +13,6 @@ pub(crate) struct WalState {
     pub(crate) queue: Queue,
     pub(crate) log: Mutex<LogState>,
     pub(crate) preparer: Preparer,
+    /// Set by [`crate::Wal::end_segment`].
+    pub(crate) ends_segment: AtomicBool,
 }

@@ -130,6 +130,7 @@ impl Wal {
             queue: Queue::new(log.extent, clock.clone()),
             log: Mutex::new(log),
             preparer: Preparer::new(disk, config.owner, prepared, disk_bytes, by_hand),
+            ends_segment: false.into(),
         });
         let (durability, segment_len) = (config.durability, config.segment_len());
         let writer = Writer::new(shared.clone(), durability, segment_len, active, sealed, clock);
@@ -176,6 +177,12 @@ impl Wal {
     /// [`VALUE_LEN_MAX`](crate::VALUE_LEN_MAX) bytes, or the log is closed or has failed.
     pub fn note(&self, register: u8, value: &[u8]) {
         self.handle.shared.queue.note(register, value);
+    }
+
+    /// Has the next append begin a new segment, so that a purge can remove all entries so far from
+    /// the disk. The request is dropped if the append would have to wait for that segment.
+    pub fn end_segment(&self) {
+        self.handle.shared.ends_segment.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Reads entries of `[from, to)` in order, with their indices: as many as fit `bytes_max` bytes

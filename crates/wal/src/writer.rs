@@ -12,6 +12,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use canary::Canary;
@@ -171,7 +172,9 @@ impl Writer {
             if self.active.offset == HEADER_LEN {
                 self.write_head()?;
             }
-            if !self.active.has_room(first.span()) {
+            let is_ended = self.shared.ends_segment.swap(false, Ordering::Relaxed)
+                && self.shared.preparer.has_spare();
+            if is_ended || !self.active.has_room(first.span()) {
                 self.rotate(first.span())?;
                 continue;
             }

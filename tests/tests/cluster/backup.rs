@@ -272,7 +272,8 @@ const TTLS: [i64; 7] =
     [86_400, 2_592_000, 2_592_100, 20 * 365 * 86_400, (1 << 31) - 1, 1 << 33, 1 << 52];
 
 pub(crate) fn start(args: &str) -> Result<Cluster> {
-    Cluster::start_with(ClusterOptions { nodes: 1, args: args.to_owned(), ..Default::default() })
+    let args = format!("--allow-flush {args}");
+    Cluster::start_with(ClusterOptions { nodes: 1, args, ..Default::default() })
 }
 
 /// Stores `count` sessions of `len` bytes.

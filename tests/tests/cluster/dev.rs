@@ -142,8 +142,8 @@ fn click(port: u16, cookie: &str) -> Result<String> {
 }
 
 /// Method: the four commands of the greeting run in order: a value is stored, the leader dies, and
-/// the value is still there. Then two nodes die at the same time. The commands that `dev` advises
-/// must bring the value back on all three nodes.
+/// the value is still there. Then two nodes die at the same time. The value must come back on all
+/// three nodes by itself.
 #[test]
 #[ignore = "run by tests/run"]
 fn the_printed_commands_work_when_pasted() -> Result<()> {
@@ -165,11 +165,6 @@ fn the_printed_commands_work_when_pasted() -> Result<()> {
     dev.kill(0)?;
     dev.kill(2)?;
     wait_text("no quorum", SOON, || dev.process.output())?;
-    let commands = dev.commands("no quorum")?;
-    ensure!(commands.first().is_some_and(|line| line.contains("member recover")), "{commands:?}");
-    for command in commands {
-        dev.paste(&command)?;
-    }
     for node in 0..3 {
         wait_for("the value", SOON, || {
             ensure!(dev.get(node, "greeting")? == "hello", "another value");
@@ -189,15 +184,7 @@ fn dead_nodes_can_be_started_by_hand() -> Result<()> {
     TextClient::connect(dev.port)?.set("k", 0, 0, b"kept")?;
     dev.kill(0)?;
     dev.kill(1)?;
-    wait_for("the advice", SOON, || dev.commands("no quorum").map(drop))?;
-    for command in dev.commands("no quorum")? {
-        dev.paste(&command)?;
-    }
-    wait_for("the value at the survivor", SOON, || {
-        ensure!(dev.get(2, "k")? == "kept", "another value");
-        Ok(())
-    })?;
-    let commands = dev.commands("Then start the other nodes")?;
+    let commands = wait_for("the advice", SOON, || dev.commands("Start the dead nodes"))?;
     ensure!(commands.len() == 2, "{commands:?}");
     let log = dev.home.path().join("by-hand");
     let started = commands

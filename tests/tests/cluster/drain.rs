@@ -99,8 +99,8 @@ fn is_served(mut stream: &TcpStream) -> bool {
 
 /// To move or switch off machines, an operator stops all nodes, one after the other.
 ///
-/// Method: three nodes with data directories are drained in turn, and then all start again. With
-/// `--strict-quorum-check`, the drain of the second node must be refused.
+/// Method: three nodes with data directories are drained in turn, and then all start again. The
+/// drain of the second node needs `--force`.
 #[test]
 #[ignore = "run by tests/run"]
 fn all_nodes_with_data_directories_can_be_drained() -> Result<()> {
@@ -111,10 +111,10 @@ fn all_nodes_with_data_directories_can_be_drained() -> Result<()> {
     fleet.wait_members(&[0, 1, 2], SOON)?;
     fleet.store(0, b"alice")?;
     fleet.drain(0, "")?.check(0, "stopped")?;
-    fleet.drain(1, "--strict-quorum-check")?.check(4, "would lose the quorum")?;
+    fleet.drain(1, "")?.check(4, "would lose the quorum")?;
     fleet.expect(&[1, 2], b"alice")?;
-    fleet.drain(1, "")?.check(0, "warning: stopping n2 would lose the quorum")?;
-    fleet.drain(2, "")?.check(0, "stopped")?;
+    fleet.drain(1, "--force")?.check(0, "stopped")?;
+    fleet.drain(2, "--force")?.check(0, "stopped")?;
     (0..3).try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))?;
     (0..3).try_for_each(start)?;
     fleet.wait_members(&[0, 1, 2], SOON)?;

@@ -30,15 +30,15 @@ fn status_and_metrics_tell_items_in_use_from_unused_ones() -> Result<()> {
     };
     store(client, "page:", 0..2 * FULL, LEN)?;
     ensure!((evicted("in_use")?, evicted("unused")?) == (0, evicted("unexpired")?));
-    ensure!(status()?.check(0, "--reserve").is_err(), "a flood of pages is no reason for advice");
+    ensure!(status()?.check(0, "raise -m").is_err(), "a flood of pages is no reason for advice");
 
-    for first in (0..2 * FULL).step_by(100).flat_map(|first| [first; 2]) {
+    for first in (0..2 * FULL).step_by(100) {
         store(client, "sess:", first..first + 100, LEN)?;
+        all_found(client, "sess:", first..first + 100)?;
     }
     let in_use = evicted("in_use")?;
     ensure!(0 < in_use && in_use + evicted("unused")? == evicted("unexpired")?);
-    status()?
-        .check(0, &format!("Items in use are evicted outside any reserve: {in_use} so far"))?;
+    status()?.check(0, "Sessions of users who had come back are evicted")?;
     cluster.finish()
 }
 
@@ -182,7 +182,10 @@ fn upgrading_a_full_cache_evicts_nothing() -> Result<()> {
         let after = counters()?;
         ensure!(0 < before.0 && before == after, "step {step}: {before:?}, then {after:?}");
     }
-    churn(cluster.nodes())?;
+    let before = churn(cluster.nodes())?;
+    wait_for("the end of the upgrade", SOON, || cluster.member(0, "finish-upgrade")?.check(0, ""))?;
+    ensure!(before == counters()?, "finish-upgrade has evicted items");
+    churn(cluster.nodes() + 1)?;
     cluster.finish()
 }
 

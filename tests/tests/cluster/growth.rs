@@ -161,7 +161,7 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
 #[ignore = "run by tests/run"]
 fn clusters_that_agents_have_shared_can_grow() -> Result<()> {
     let _alone = alone();
-    let (a, b, c) = (Cluster::start(1)?, Cluster::start(1)?, start(64)?);
+    let (a, b, c) = (crate::backup::start("")?, crate::backup::start("")?, start(64)?);
     let lists = format!("{};{}", a.peers(1), b.peers(1));
     let agent = Agent::start(&lists, a.dir(), "")?;
     store_sessions(agent.port(), 3000)?;

@@ -21,6 +21,7 @@ mod client_states;
 mod comes_back;
 mod copy_costs;
 mod damaged_data;
+mod defaults;
 mod delete;
 mod deployment;
 mod dev;

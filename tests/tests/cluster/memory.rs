@@ -108,7 +108,8 @@ fn locked_memory_is_what_a_node_uses() -> Result<()> {
 ///
 /// Method: two of three nodes get a larger `-m`, and then more items than fit into the smaller one.
 /// Each node leads once, and has compared the options when it has logged that they differ: all
-/// items must be there. The limit falls when the last node has the smaller `-m`, and not before.
+/// items must be there. The limit falls when the last node is given the smaller `-m`, and not
+/// before.
 #[test]
 #[ignore = "run by tests/run"]
 fn no_leader_takes_memory_away() -> Result<()> {
@@ -147,9 +148,10 @@ fn no_leader_takes_memory_away() -> Result<()> {
         let differ = "-m 256 on n1, n2; -m 64 on n3. The cluster uses -m 256.";
         ensure!(notes.contains(differ), "{notes}");
     }
-    restart(0, LIMIT / MIB)?;
-    check_all("curr_items", TOO_MANY)?;
-    restart(1, LIMIT / MIB)?;
+    for node in 0..cluster.nodes() {
+        check_all("curr_items", TOO_MANY)?;
+        restart(node, LIMIT / MIB)?;
+    }
     wait_for("the smaller limit", SOON, || check_all("limit_maxbytes", LIMIT))?;
     cluster.finish()
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, Fleet, Process, StockMemcached, Store, TextClient, WallClock, alone, binary,
-    free_port, lacks, wait_for, wait_text,
+    Cluster, ClusterOptions, Fleet, Process, StockMemcached, Store, TextClient, WallClock, alone,
+    binary, free_port, lacks, wait_for, wait_text,
 };
 
 /// Method: a memcached has items of every kind. They are copied with `--follow`, and from then on
@@ -225,7 +225,10 @@ fn left(client: &mut TextClient, key: &str) -> Result<i64> {
 #[ignore = "run by tests/run"]
 fn a_backup_comes_back() -> Result<()> {
     let _alone = alone();
-    let cluster = Cluster::start(3)?;
+    let cluster = Cluster::start_with(ClusterOptions {
+        args: "--allow-flush".to_owned(),
+        ..Default::default()
+    })?;
     let mut client = TextClient::connect(cluster.client_port(0))?;
     for number in 0..1_000 {
         client.set(&format!("session:{number}"), number, 1000, b"cart=1")?;

@@ -27,11 +27,15 @@ fn no_endpoint_flushes_a_cluster_that_forbids_it() -> Result<()> {
         for port in [fleet.client_port(0), agent.port()] {
             let requests = b"set a 0 0 1\r\n1\r\nflush_all\r\nflush_all 1\r\nincr a 1\r\n";
             let replies = lines(port, requests, 4)?;
-            ensure!(replies == ["STORED", REFUSED, REFUSED, "2"], "{replies:?}");
+            let starts = replies.iter().zip(["STORED", REFUSED, REFUSED, "2"]);
+            ensure!(
+                starts.filter(|(have, want)| have.starts_with(want)).count() == 4,
+                "{replies:?}"
+            );
         }
         let replies = lines(redis, b"*1\r\n$7\r\nFLUSHDB\r\n*1\r\n$8\r\nFLUSHALL\r\n", 2)?;
         ensure!(replies.iter().all(|it| it.starts_with("-NOPERM")), "{replies:?}");
-        ensure!(binary_flush(agent.port())? == 0x20);
+        ensure!([binary_flush(fleet.client_port(0))?, binary_flush(agent.port())?] == [0x20, 0x04]);
         fleet.expect(&fleet.all(), b"cart")?;
     }
     fleet.finish()
@@ -78,7 +82,7 @@ fn no_agent_flushes_shards_that_forbid_it() -> Result<()> {
     }
     let flush = || {
         let replies = lines(agent.port(), b"flush_all\r\n", 1)?;
-        ensure!(replies == [REFUSED], "{replies:?}");
+        ensure!(replies.concat().starts_with(REFUSED), "{replies:?}");
         Ok(())
     };
     flush()?;

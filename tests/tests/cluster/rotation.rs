@@ -72,7 +72,7 @@ fn status_names_an_overlooked_agent_before_a_request_fails() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: n3 gets the new secret in one step, and keeps its connections.
+/// Method: n3 gets the new secret in one step.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_voter_with_another_secret_does_not_count() -> Result<()> {
@@ -88,8 +88,8 @@ fn a_voter_with_another_secret_does_not_count() -> Result<()> {
     fleet.wait_members(&fleet.all(), PATIENCE)?;
     shell(dir, "cat new/node.secret >2.secret")?;
     fleet.signal(2, Signal::SIGHUP)?;
-    wait_for("the verdict", PATIENCE, || fleet.run_status(0)?.check(1, "but not trusted by"))?;
-    fleet.drain(0, "--strict-quorum-check")?.check(4, "does not trust the secret")?;
+    wait_for("the verdict", PATIENCE, || fleet.run_status(0)?.check(1, "another secret or CA"))?;
+    fleet.drain(0, "")?.check(4, "would lose the quorum")?;
     fleet.finish()
 }
 

@@ -58,7 +58,13 @@ fn an_agent_that_is_refused_leaves_the_empty_cluster_as_it_was() -> Result<()> {
 #[ignore = "run by tests/run"]
 fn two_clusters_share_the_keys() -> Result<()> {
     let _alone = alone();
-    let (first, second) = (Cluster::start(3)?, Cluster::start(3)?);
+    let start = || {
+        Cluster::start_with(ClusterOptions {
+            args: "--allow-flush".to_owned(),
+            ..Default::default()
+        })
+    };
+    let (first, second) = (start()?, start()?);
     // Repeating `--cluster` for one cluster by mistake must not split that cluster's keys.
     let said = refusal(&first, &[&first, &first])?;
     ensure!(said.contains("is named twice"), "{said}");

@@ -164,7 +164,7 @@ fn a_strict_drain_spares_the_last_copy() -> Result<()> {
         fleet.wait_ready(one, SOON)?;
         fleet.drain(last, STRICT)?.check(0, "stopped")?;
         fleet.expect(&[one], b"alice")?;
-        fleet.drain(one, "")?.check(0, "stopped")?;
+        fleet.drain(one, "--force")?.check(0, "stopped")?;
         fleet.finish()?;
     }
     Ok(())

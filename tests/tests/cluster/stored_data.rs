@@ -56,6 +56,9 @@ fn open_cluster(dir: &Path) -> Result<()> {
     (0..3).try_for_each(start)?;
     fleet.wait_equal(&[0, 1, 2], SOON)?;
     (0..3).try_for_each(|node| compare(&fleet, node, dir, true))?;
+    wait_for("the upgrade", SOON, || fleet.member(0, "finish-upgrade")?.check(0, ""))?;
+    fleet.wait_equal(&[0, 1, 2], SOON)?;
+    (0..3).try_for_each(|node| compare(&fleet, node, dir, true))?;
     wait_raised(&fleet, 0)?;
     fleet.finish()
 }

@@ -61,7 +61,7 @@ fn a_leader_whose_sync_hangs_is_replaced_and_not_ready() -> Result<()> {
 fn status_shows_why_a_peer_is_missing_and_which_node_has_no_disk() -> Result<()> {
     let mut fleet = Fleet::new(3)?;
     let data = |node: &str| fleet.dir().join(node).display().to_string();
-    let (first, second, third) = (data("n1"), data("n2"), data("n3"));
+    let (first, second) = (data("n1"), data("n2"));
     fleet.start(0, &format!("{} --data-dir {first}", fleet.join(3)))?;
     fleet.start(1, &format!("{} --data-dir {second}", fleet.join(3)))?;
     wait_for("the cause", SOON, || {
@@ -72,12 +72,12 @@ fn status_shows_why_a_peer_is_missing_and_which_node_has_no_disk() -> Result<()>
         );
         Ok(())
     })?;
-    fleet.wrap(2, &format!("env RAFTCACHED_DATADIR={third}"));
+    fleet.wrap(2, "env RAFTCACHED_THREAD=2");
     fleet.start(2, &fleet.join(3))?;
     fleet.wait_members(&fleet.all(), SOON)?;
     fleet.wait_log(
         2,
-        "RAFTCACHED_DATADIR ignored: there is no such variable; did you mean RAFTCACHED_DATA_DIR?",
+        "RAFTCACHED_THREAD ignored: there is no such variable; did you mean RAFTCACHED_THREADS?",
     )?;
     let status = fleet.run_status(0)?;
     status.check(0, "on disk on n1, n2, but only in memory on n3")?;

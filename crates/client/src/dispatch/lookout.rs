@@ -18,7 +18,7 @@ use super::Action;
 use super::health::{Health, NodeHealth};
 use super::nodes::{Contact, NodeKey, Said};
 use super::outside::Outside;
-use super::view::{ClusterView, Sought, part_from, stats_of};
+use super::view::{ClusterView, Sought, item_len_max, part_from, stats_of};
 
 mod aliases;
 mod polls;
@@ -339,6 +339,8 @@ impl Lookout {
             stats: if leads || is_first { stats_of(&reply) } else { known.stats },
             counted_at: if leads { Some(asked_at) } else { known.counted_at },
             memory_limit_max: if leads { limits.memory_limit } else { known.memory_limit_max },
+            item_len_max: item_len_max(&reply, (!leads && !is_other).then_some(known.item_len_max)),
+            reserves: engine::Reserves::decode(&reply.reserves).unwrap_or_default(),
             evicts: limits.evict,
             // A lagging node may not know the part yet.
             part: part.or(known.part.filter(|_| !is_other)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use engine::{EngineStats, Evictions, Holder, HolderId, Part, Share};
+use engine::{EngineStats, Evictions, Holder, HolderId, Part, Reserves, Share};
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::leader::Leader;
@@ -27,6 +27,10 @@ pub(crate) struct ClusterView {
     pub(crate) counted_at: Option<Instant>,
     /// The leader's `-m`; 0: not known.
     pub(crate) memory_limit_max: u64,
+    /// The limit on the size of an item; 0: not known.
+    pub(crate) item_len_max: u64,
+    /// The `--reserve` of the node that has answered.
+    pub(crate) reserves: Reserves,
     /// Whether the leader evicts items when the memory is full.
     pub(crate) evicts: bool,
     /// The part of the keys that the cluster holds, if other clusters hold the rest.
@@ -90,6 +94,12 @@ pub(crate) struct Sought {
     pub(crate) is_unmapped: bool,
 }
 
+/// The cluster's limit by `reply`. A node that is catching up may not have the `known` one yet.
+pub(super) fn item_len_max(reply: &pb::StatusReply, known: Option<u64>) -> u64 {
+    let own = reply.started_with.unwrap_or_default().item_len_max;
+    reply.item_len_max.max(own).max(known.unwrap_or(0))
+}
+
 pub(super) fn stats_of(reply: &pb::StatusReply) -> EngineStats {
     let pb::StatusReply { items, bytes, memory_limit, .. } = *reply;
     let pb::Counters {
@@ -103,6 +113,7 @@ pub(super) fn stats_of(reply: &pb::StatusReply) -> EngineStats {
         evicted_unused: unused,
     } = reply.counters.unwrap_or_default();
     EngineStats {
+        database_sessions: reply.database_sessions.as_slice().try_into().unwrap_or_default(),
         items,
         total_items,
         bytes,

@@ -3,6 +3,7 @@
 use engine::{Item, UnixMillis};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use transport::pb;
 use transport::peer::channels::Channels;
 use transport::peer::member::Peer;
 use transport::peer::trouble::why;
@@ -35,6 +36,9 @@ pub struct Explanation {
     pub earlier_flush: Option<KeyEvent>,
     /// The prefix of the key's reserve, or `session keys`.
     pub reserve: Option<String>,
+    /// Whether the item is safe from eviction as a session whose user has come back; `None` if the
+    /// key has no item, or the cluster's upgrade is not finished.
+    pub is_returned: Option<bool>,
     /// The peer addresses of the key's shard; empty without sharding.
     pub shard: Vec<String>,
     /// The time after which the history of this key has no gaps, in milliseconds since 1970.
@@ -97,7 +101,8 @@ impl Explanation {
 
 /// Asks a member of the cluster of `channels` about `key`.
 pub async fn ask_about(key: &[u8], channels: &Channels, node: Peer) -> NodeAnswer {
-    let answer = match channels.explain(&node, key).await {
+    let request = pb::ExplainRequest { key: key.to_vec().into(), keys: Vec::new() };
+    let answer = match channels.explain(&node, request).await {
         Ok(reply) => serde_json::from_str(&reply.explanation)
             .map_err(|_| "its answer is of a newer version".to_owned()),
         Err(status) => Err(why(&status)),

@@ -1,10 +1,15 @@
 //! Asks all nodes of a key's cluster what has happened to the key.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use engine::{Lookup, Unavailable, Wanted};
+use bytes::Bytes;
+use engine::{Ending, Lookup, Unavailable, Wanted};
+use futures_util::future::try_join_all;
 
 use super::router::Router;
+use super::target::Target;
 use crate::link::explanation::{AskedNode, Explanation, KeyEvent, KeyState, NodeAnswer};
 
 impl Router {
@@ -27,6 +32,28 @@ impl Router {
         let shard = if routes.targets.len() == 1 { Vec::new() } else { target.peers() };
         let read = Explanation::of_read(item, fetched.at);
         Ok(Explanation { shard, ..best_of(target.explain(key).await, read) })
+    }
+
+    /// As [`engine::Backend::endings`].
+    ///
+    /// # Errors
+    ///
+    /// If no node of a key's cluster answers.
+    pub async fn endings(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Ending>, Unavailable> {
+        let (routes, keys) = (self.routes(), Vec::from_iter(keys.into_iter().map(Bytes::from)));
+        let ask = |(place, target): (usize, &Arc<dyn Target>)| {
+            let own =
+                keys.iter().enumerate().filter(|(_, key)| routes.place_of(key) == Some(place));
+            let (numbers, own): (Vec<_>, Vec<_>) = own.map(|(at, key)| (at, key.clone())).unzip();
+            let target = Arc::clone(target);
+            async move {
+                let found = if own.is_empty() { Vec::new() } else { target.endings(own).await? };
+                Ok::<_, Unavailable>(numbers.into_iter().zip(found))
+            }
+        };
+        let asked: Vec<_> = routes.targets.iter().enumerate().map(ask).collect();
+        let found: BTreeMap<_, _> = try_join_all(asked).await?.into_iter().flatten().collect();
+        Ok((0..keys.len()).map(|number| found.get(&number).copied().unwrap_or_default()).collect())
     }
 }
 

@@ -4,6 +4,8 @@
 //! yet to one that is, and keep its items; or the other way, and lose items that were stored in
 //! between.
 //!
+//! The author's leader decides for all clusters whether the flush would be a mass logout.
+//!
 //! Each cluster is flushed once, because a retry would delete newer items. `grow` passes a delayed
 //! flush on to the new shard.
 
@@ -30,7 +32,7 @@ impl Router {
                 target.ready(None, command.version()).await?;
             }
         }
-        let (routes, map) = match self.pause(since).await.ok_or(Unavailable::Timeout)? {
+        let (routes, map) = match self.pause(what, since).await.ok_or(Unavailable::Timeout)? {
             Ok(paused) => paused,
             Err(refusal) => return Ok(refusal),
         };
@@ -46,8 +48,12 @@ impl Router {
         Err(Unavailable::OutcomeUnknown)
     }
 
-    /// Stops all changes of the map, and returns the map, or the outcome that forbids the flush.
-    async fn pause(&self, since: Instant) -> Option<Result<(Arc<Routes>, Arc<KeyMap>), Outcome>> {
+    /// Stops all changes of the map, and returns the map, or else the final outcome of the flush.
+    async fn pause(
+        &self,
+        what: Flush,
+        since: Instant,
+    ) -> Option<Result<(Arc<Routes>, Arc<KeyMap>), Outcome>> {
         let for_ms = u64::try_from(self.budget.as_millis()).ok()?;
         let (pause, until) = (Command::Map(MapCommand::Pause { for_ms }), self.last_try(since));
         loop {
@@ -56,6 +62,11 @@ impl Router {
                 |routes: &Routes, _: &KeyMap| routes.targets.iter().all(|it| it.outage().is_none());
             let (routes, map) = self.learn(until, are_all_up).await?;
             let author = routes.holder(map.author())?;
+            // A pause does not name the database, so the leader judges the plain command.
+            let verdict = author.enqueue(&what.plain(), Some(since)).await.await.ok()?;
+            if verdict.refuses_flush() || verdict == Outcome::Done && routes.targets.len() == 1 {
+                return Some(Err(verdict));
+            }
             let outcome = author.enqueue(&pause, Some(since)).await.await.ok()?;
             if let Some(version) = paused_version(&outcome) {
                 return self.learn(until, |_, map| map.version == version).await.map(Ok);

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use engine::{Holder, HolderId, KeyMap, MapVersion, Unavailable};
+use engine::{EngineStats, Holder, HolderId, KeyMap, MapVersion, Unavailable};
+use futures_util::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -115,6 +116,13 @@ impl Router {
     #[inline]
     pub fn outage(&self) -> Option<Unavailable> {
         self.with_routes(|routes| routes.targets.iter().find_map(|target| target.outage()))
+    }
+
+    /// Asks the other clusters for their figures, and returns those that they have reported last.
+    pub async fn stats_of_links(&self) -> Vec<EngineStats> {
+        let links = self.routes().links.clone();
+        join_all(links.iter().map(|link| link.refresh_view())).await;
+        links.iter().map(|link| link.heard.borrow().stats).collect()
     }
 
     /// Whether a write that a link has given up may still take effect.

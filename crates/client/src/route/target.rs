@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use engine::{
-    Command, Full, Listing, MapCommand, Outcome, Part, STATE_VERSION_OF_EDITS, Scope, Share,
-    Unavailable, Wanted,
+    Command, Ending, Full, Listing, MapCommand, Outcome, Part, STATE_VERSION_OF_EDITS, Scope,
+    Share, Unavailable, Wanted,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -13,6 +14,7 @@ use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
 
 use crate::link::Link;
+use crate::link::endings::{ask_for_endings, merge_endings};
 use crate::link::explanation::NodeAnswer;
 use crate::read::fetcher::Fetched;
 use crate::write::proposal::Proposal;
@@ -41,6 +43,9 @@ pub trait Target: Send + Sync {
 
     /// Asks each member what has happened to `key`.
     fn explain<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Vec<NodeAnswer>>;
+
+    /// As [`engine::Backend::endings`], for keys of this cluster.
+    fn endings(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Ending>, Unavailable>>;
 
     /// As [`engine::Backend::outage`].
     fn outage(&self) -> Option<Unavailable>;
@@ -144,6 +149,12 @@ impl Target for Link {
 
     fn explain<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Vec<NodeAnswer>> {
         self.ask_all_about(key).boxed()
+    }
+
+    fn endings(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Ending>, Unavailable>> {
+        let nodes = self.heard.borrow().peers().into_iter();
+        let answers = nodes.map(|node| ask_for_endings(keys.clone(), &self.channels, node).boxed());
+        merge_endings(answers.collect(), keys.len(), &self.channels.timing).boxed()
     }
 
     fn outage(&self) -> Option<Unavailable> {

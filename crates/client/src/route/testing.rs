@@ -74,6 +74,13 @@ impl Target for Scripted {
         Box::pin(async { Vec::new() })
     }
 
+    fn endings(
+        &self,
+        _keys: Vec<bytes::Bytes>,
+    ) -> BoxFuture<'_, Result<Vec<engine::Ending>, Unavailable>> {
+        Box::pin(async { Err(Unavailable::Timeout) })
+    }
+
     fn outage(&self) -> Option<Unavailable> {
         None
     }

@@ -1,11 +1,21 @@
 //! Decides which batches may enter the log. Every write passes here, whichever endpoint sent it.
 
 use bytes::Bytes;
-use engine::{BatchHeader, Command, JoinAs, KeyMap, MapCommand, Reader, commands_of};
+use engine::{BatchHeader, Command, Flush, JoinAs, KeyMap, MapCommand, Reader, commands_of};
+use futures_util::future::BoxFuture;
 use transport::forward::message::Verdict;
 use transport::peer::refusals::RefusalKind;
 
 use crate::lead::Lead;
+
+/// Decides about the flushes that `-F` does not forbid.
+pub trait FlushGuard: Send + Sync {
+    /// Whether a flush is ever refused.
+    fn is_on(&self) -> bool;
+
+    /// Those of `flushes` that would log many users out. Ready in bounded time.
+    fn refuse(&self, flushes: Vec<Flush>) -> BoxFuture<'_, Vec<Flush>>;
+}
 
 impl Lead {
     /// The batch as it may enter the log, or the verdict for one that must stay out. A sender that
@@ -15,10 +25,24 @@ impl Lead {
             return Err(refusal);
         }
         let has_option = self.client_options.iter().any(|it| it == FORBIDS_FLUSH);
-        if !(has_option && engine::has_flush(&body) && self.voters_forbid_flush()) {
+        if !((has_option || self.flush_guard.is_on()) && engine::has_flush(&body)) {
             return Ok(body);
         }
-        let admitted = engine::without_flushes(&body, &self.replica.reader);
+        let is_forbidden = has_option && self.voters_forbid_flush();
+        let flushes: Vec<_> = commands_of(&body).filter_map(|command| command.flush()).collect();
+        let mut refused = Vec::new();
+        if !is_forbidden && self.flush_guard.is_on() && !flushes.is_empty() {
+            // A leader that has not applied its whole log would count too few sessions.
+            Box::pin(self.prove()).await.ok_or(Verdict::Retry)?;
+            refused = self.flush_guard.refuse(flushes).await;
+        }
+        if !is_forbidden && refused.is_empty() {
+            return Ok(body);
+        }
+        let is_refused = |command: &Command<'_>| {
+            is_forbidden || command.flush().is_some_and(|flush| refused.contains(&flush))
+        };
+        let admitted = engine::without_flushes(&body, &self.replica.reader, is_refused);
         admitted.map(Bytes::from).ok_or(Verdict::Forgotten)
     }
 

@@ -100,7 +100,7 @@ pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Option<MapCommand<'a>> {
             cas: CasUnique(cursor.u64()?),
             flags: cursor.u32()?,
             marks: Marks::from_byte(cursor.u8()?)?,
-            segment: *Segment::ALL
+            segment: *[Segment::Probation, Segment::Protected, Segment::Used, Segment::Rewritten]
                 .get(usize::from(cursor.u8()?))
                 .filter(|it| tag == 13 || matches!(it, Segment::Probation | Segment::Protected))?,
             expiry: decode_expiry(cursor).ok()?,

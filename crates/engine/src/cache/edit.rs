@@ -1,11 +1,11 @@
 //! Executes the commands that only Redis clients send: edits, renames and flushes of a database.
 
 use super::{Cache, Metadata};
-use crate::edit::Draft;
+use crate::edit::{Draft, steps_of};
 use crate::hash::hash;
 use crate::item::{Data, Deadline, Marks};
 use crate::shared::STRIPE_COUNT;
-use crate::{CasUnique, Cause, Database, Item, Outcome};
+use crate::{CasUnique, Cause, Database, Item, Outcome, Step};
 
 impl Cache {
     /// Runs `steps`, and stores their result as a whole or not at all.
@@ -27,7 +27,10 @@ impl Cache {
                 }
                 self.store.distinct.add(key, draft.field_count());
             }
-            Some(found) if draft.is_touched => self.renew(key, found, deadline),
+            Some(found) if draft.is_touched => {
+                let reads = |it| matches!(it, Step::Get | Step::GetField(_) | Step::Fields { .. });
+                self.note_touch(key, found, deadline, steps_of(steps).any(reads));
+            }
             Some(_) | None => {}
         }
         let (data, cas) = (Data::new(&mut self.buffer, key, [&answers, &[]]), CasUnique(0));

@@ -81,7 +81,7 @@ impl Cache {
             self.store.queues = Queues::of(&self.store.shared, &reserves);
             self.store.sessions = HeldSessions::of(&self.store.shared, &reserves);
         }
-        let limit = self.memory_limit();
+        let limit = self.store.limit_of_classes(self.memory_limit());
         self.store.policy.set_reserves(reserves, self.store.queues.views(), limit);
         Outcome::Done
     }
@@ -120,7 +120,7 @@ impl Cache {
     pub(crate) fn dead_item(&self) -> Option<ItemHead> {
         let Times { now, watermark, .. } = self.times;
         self.store.expired(now).or_else(|| {
-            let segments = Segment::ALL.into_iter().filter(|_| watermark.0 != 0);
+            let segments = Segment::QUEUES.into_iter().filter(|_| watermark.0 != 0);
             let mut oldest = segments.filter_map(|segment| self.store.queues.oldest(segment));
             self.store.at(oldest.find(|(order, _)| *order < watermark)?)
         })
@@ -145,6 +145,10 @@ impl Cache {
         let Some(found) = self.take_victim(writer) else { return false };
         debug_assert!(!found.deadline.passed(self.times.now) || found.deadline == Deadline::NEVER);
         self.counters.evicted_unexpired += 1;
+        if let (Some(returns), Segment::Lapsed) = (&mut self.store.returns, found.segment) {
+            returns.evictions = returns.evictions.wrapping_add(1);
+            returns.last_eviction = self.times.now;
+        }
         if let Some(slot) = self.remove_evicted(&found) {
             self.store.shared.report_evicted(&slot, self.times.now);
         }

@@ -8,7 +8,6 @@ use super::{Cache, Metadata};
 use crate::ids::LogPosition;
 use crate::item::{Deadline, Marks, wins};
 use crate::outcome::MetaOutcome;
-use crate::store::ItemHead;
 use crate::{Arithmetic, Cause, Delete, Expiry, Item, MetaGet, Outcome};
 
 impl Cache {
@@ -23,7 +22,7 @@ impl Cache {
         if won {
             self.store.mark(&found, found.marks.with(Marks::TOKEN_SENT));
         }
-        let deadline = self.touch_if(get.touch, get.key, &found);
+        let deadline = get.touch.map_or(found.deadline, |it| self.touch(get.key, &found, it, true));
         self.meta_outcome(Item { deadline, ..slot.item() }, won, found.deadline)
     }
 
@@ -40,7 +39,7 @@ impl Cache {
             None => Some(found.deadline),
         };
         let Some(deadline) = deadline.filter(|_| mark_stale || drop_value) else {
-            self.remove(&found, Cause::Deleted);
+            self.remove(&found, if mark_stale { Cause::Cleared } else { Cause::Deleted });
             return Outcome::Deleted;
         };
         // `TOKEN_SENT` is cleared, so that the next `mg` wins the right to renew a stale value.
@@ -87,7 +86,7 @@ impl Cache {
             return counted;
         };
         let Some(slot) = self.store.slot(&found) else { return counted };
-        let deadline = self.touch_if(touch, key, &found);
+        let deadline = touch.map_or(found.deadline, |it| self.touch(key, &found, it, false));
         let before = if made { Deadline::NEVER } else { found.deadline };
         self.meta_outcome(Item { deadline, ..slot.item() }, made, before)
     }
@@ -107,11 +106,6 @@ impl Cache {
             self.remove(&found, Cause::PastDeadline);
         }
         self.meta_outcome(Item { marks: base64, ..slot.item() }, true, Deadline::NEVER)
-    }
-
-    /// Applies the optional touch, and returns the item's deadline.
-    fn touch_if(&mut self, touch: Option<Expiry>, key: &[u8], found: &ItemHead) -> Deadline {
-        touch.map_or(found.deadline, |expiry| self.touch(key, found, expiry))
     }
 
     pub(super) fn value_len(&self, key: &[u8]) -> Option<usize> {

@@ -2,26 +2,32 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Cache;
-use crate::LogIndex;
+use super::{Cache, chores_max};
 use crate::accounting::MemoryRules;
 use crate::eviction::frozen::v6;
+use crate::eviction::returns::{READ_OF_PLACEHOLDER, Returns, is_placeholder};
 use crate::eviction::{Class, Segment, fresh_from};
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline};
 use crate::shared::stripe_of;
 use crate::store::ItemHead;
 use crate::uses::WantedUses;
+use crate::{LogIndex, STATE_VERSION_OF_RETURNS};
 
 /// For the stripes of the slice that is being received: the odd orders that items have or had.
 pub(super) type TakenOrders = BTreeMap<usize, BTreeSet<LogPosition>>;
 
 impl Cache {
     /// Brings eviction up to the state version and the time of the entry at `index`.
-    pub(crate) fn advance_policy(&mut self, version: u8, index: LogIndex) {
-        let (limit, store) = (self.memory_limit(), &mut self.store);
-        store.policy.adopt(version, LogPosition::new(index, 0), store.totals().items == 0);
-        store.policy.pass_time(self.times.now, store.queues.views(), limit);
+    pub(crate) fn advance_policy(&mut self, version: u8, index: LogIndex, commands: u32) {
+        let (limit, store, now) = (self.memory_limit(), &mut self.store, self.times.now);
+        let is_empty = store.totals().items == 0;
+        store.policy.adopt(version, LogPosition::new(index, 0), is_empty);
+        if STATE_VERSION_OF_RETURNS <= version && store.returns.is_none() {
+            store.returns = Some(Returns::new(now, is_empty));
+        }
+        self.is_settling = store.settle_returned(now, limit, chores_max(commands));
+        store.policy.pass_time(now, store.queues.views(), store.limit_of_classes(limit));
     }
 
     /// Accounts for an item that is written in place of `old`, and returns its segment.
@@ -32,7 +38,10 @@ impl Cache {
             let (bytes, limit) = (self.store.rules.item_bytes(data.len()), self.memory_limit());
             self.store.policy.admit(class, bytes, limit);
         }
-        if old.is_some() || (self.store.policy.clock().is_none() && v6::is_drawn(self.position)) {
+        if let Some(old) = old {
+            let shorter = value_len(data.key(), old).min(data.value().len());
+            self.store.segment_after_write(old, shorter)
+        } else if self.store.policy.clock().is_none() && v6::is_drawn(self.position) {
             self.store.segment_of_rewritten()
         } else {
             Segment::Probation
@@ -41,7 +50,7 @@ impl Cache {
 
     /// Lets a class claim its share after an item has been stored in it.
     pub(super) fn claim(&mut self, class: Class) {
-        let (limit, store) = (self.memory_limit(), &mut self.store);
+        let (limit, store) = (self.store.limit_of_classes(self.memory_limit()), &mut self.store);
         if let Some(view) = store.queues.view(class) {
             store.policy.note_size(view, limit);
         }
@@ -50,6 +59,15 @@ impl Cache {
     /// Executes `Protect`.
     pub(super) fn note_read(&mut self, key: &[u8], placed_at: LogPosition) {
         let Some(found) = self.live(key) else { return };
+        if self.store.returns.is_some() {
+            let value_len = value_len(key, &found);
+            if placed_at == READ_OF_PLACEHOLDER && !is_placeholder(value_len) {
+                return;
+            }
+            if found.segment.returns_by_read(key, value_len) {
+                return self.store.place(&found, found.deadline, Segment::Returned, self.order);
+            }
+        }
         let counts_reads = self.store.policy.clock().is_some();
         if counts_reads && found.segment == Segment::Probation {
             self.store.policy.note_use(key, found.data_len);
@@ -60,8 +78,23 @@ impl Cache {
         }
     }
 
+    /// Counts a touch of the item, which `is_read` if it returns the value, and sets the deadline.
+    pub(super) fn note_touch(
+        &mut self,
+        key: &[u8],
+        found: &ItemHead,
+        deadline: Deadline,
+        is_read: bool,
+    ) {
+        if self.store.returns.is_none() {
+            return self.renew(key, found, deadline);
+        }
+        let segment = found.segment.after_touch(value_len(key, found), is_read);
+        self.store.place(found, deadline, segment, self.order);
+    }
+
     /// Counts a use of the item, makes it the newest of its queue, and sets its deadline.
-    pub(super) fn renew(&mut self, key: &[u8], found: &ItemHead, deadline: Deadline) {
+    fn renew(&mut self, key: &[u8], found: &ItemHead, deadline: Deadline) {
         let is_current = self.store.policy.is_current();
         let segment = if is_current || found.segment != Segment::Probation {
             Segment::Protected
@@ -119,8 +152,9 @@ impl Cache {
     pub(crate) fn wanted_uses(&self, applied: LogIndex) -> WantedUses {
         let limit = self.memory_limit();
         let is_due = self.settings.evict && limit / 2 < self.store.bytes();
+        let period_start = self.store.returns.as_ref().map(Returns::period_start);
         let protected_before = match self.store.policy.clock() {
-            Some(now) => fresh_from(now, limit),
+            Some(now) => fresh_from(now, limit).max(period_start.unwrap_or_default()),
             None if self.store.rules == MemoryRules::First || !is_due => {
                 return WantedUses::default();
             }
@@ -130,8 +164,14 @@ impl Cache {
                 LogPosition(oldest.map_or(newest, |(oldest, _)| oldest.0.midpoint(newest)))
             }
         };
-        WantedUses { protected_before, unprotected: true, is_due }
+        let returns = self.settings.evict && period_start.is_some();
+        WantedUses { protected_before, unprotected: true, is_due, returns }
     }
+}
+
+#[inline]
+fn value_len(key: &[u8], found: &ItemHead) -> usize {
+    usize::try_from(found.data_len).unwrap_or(usize::MAX) - key.len()
 }
 
 /// A copy for which this many orders are taken becomes the newest item.

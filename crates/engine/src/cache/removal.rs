@@ -62,8 +62,19 @@ impl Cache {
         match removal(&removals) {
             Some(removal) => {
                 removals.note(found.hash, rank, removal);
-                if is_session {
-                    removals.sessions.note(removal, &mut self.store.sessions);
+                let store = &mut self.store;
+                if removal.cause == Cause::Evicted && store.returns.is_some() {
+                    if found.segment == Segment::Lapsed {
+                        removals.sessions.note(
+                            removal,
+                            &mut store.sessions,
+                            store.queues.returned.0,
+                        );
+                    } else if is_session {
+                        removals.sessions.note_unreturned_eviction(removal.at);
+                    }
+                } else if is_session {
+                    removals.sessions.note(removal, &mut store.sessions, 0);
                 }
             }
             None => removals.forget(found.hash),

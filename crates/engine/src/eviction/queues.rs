@@ -28,6 +28,8 @@ pub(crate) struct Queues {
     /// By size: the group, if only one has had items of that size.
     sole_groups: Vec<Option<u8>>,
     items: usize,
+    /// The number of returned items, and their bytes.
+    pub(crate) returned: (u64, u64),
 }
 
 /// The position of an item in the queues.
@@ -62,7 +64,7 @@ impl Place {
     #[inline(always)]
     pub(crate) fn of(slot: &Slot, class: Class) -> Self {
         let bytes = MemoryRules::Compact.item_bytes(slot.data.len());
-        Self { class, segment: slot.bits.segment(), order: slot.order, bytes }
+        Self { class, segment: slot.bits.segment().queue(), order: slot.order, bytes }
     }
 }
 
@@ -164,6 +166,9 @@ impl Queues {
     fn count(&mut self, zone: usize, place: Place) -> Option<(&mut QueueView, &mut Lists)> {
         let index = self.index(place.class).unwrap_or_else(|| self.add_class(place.class));
         self.items += 1;
+        if place.segment == Segment::Returned {
+            self.returned = (self.returned.0 + 1, self.returned.1 + place.bytes);
+        }
         let (view, lists) = self.queue(index, place.segment)?;
         if lists.zones.is_empty() {
             *lists = Lists::new();
@@ -199,6 +204,9 @@ impl Queues {
     fn remove(&mut self, hash: u64, place: Place) -> Option<bool> {
         let (number, removed) = (zone_of(hash), rank(&(place.order, hash)));
         self.items -= 1;
+        if place.segment == Segment::Returned {
+            self.returned = (self.returned.0 - 1, self.returned.1 - place.bytes);
+        }
         let (view, lists) = self.queue(self.index(place.class)?, place.segment)?;
         let zone = lists.zones.get_mut(number)?;
         zone.items -= 1;
@@ -231,7 +239,8 @@ impl Queues {
         for (stripe, table) in &tables {
             table.scan(|slot| {
                 let index = self.index(self.class_of(slot, reserves));
-                let index = index.map(|index| index * SEGMENTS + slot.bits.segment() as usize);
+                let segment = slot.bits.segment().queue();
+                let index = index.map(|index| index * SEGMENTS + segment as usize);
                 if let Some(Some(slots)) = index.and_then(|index| found.get_mut(index)) {
                     slots.push((Rank(slot.order.0, *stripe), slot));
                 }
@@ -299,7 +308,7 @@ fn zone_of(hash: u64) -> usize {
     stripe_of(hash) / ZONE_STRIPES
 }
 
-const SEGMENTS: usize = Segment::ALL.len();
+const SEGMENTS: usize = Segment::QUEUES.len();
 const ZONE_STRIPES: usize = 8;
 const ZONES: usize = STRIPE_COUNT / ZONE_STRIPES;
 /// Tests have few items, and must run out of lists too.

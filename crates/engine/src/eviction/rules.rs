@@ -2,8 +2,9 @@
 //!
 //! 1. *Order.* A class has four queues. A fresh key is *unread*; its first read makes it *read*,
 //!    and keeps its age. An overwrite makes an item *rewritten*, and a touch or any other read
-//!    *protected*; both reset its age. Among the oldest items of its queues, the class's [`Victim`]
-//!    has the greatest age × weight. The weight is 1 for unread and read items, the protected
+//!    *protected*; both reset its age, and from state version 11 on a touch counts as an overwrite.
+//!    Among the oldest items of its queues, the class's [`Victim`] has the greatest age × weight.
+//!    The weight is 1 for unread and read items, the protected
 //!    fraction of the class's bytes for protected ones, and the rewritten or protected fraction for
 //!    rewritten ones.
 //! 2. *Floor.* A class claims unowned memory, up to its size, as its *share*. It loses an eighth of

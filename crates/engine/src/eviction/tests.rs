@@ -1,4 +1,5 @@
 mod promises;
+mod returns;
 mod rules;
 mod sessions;
 mod versions;
@@ -168,18 +169,18 @@ fn items_that_are_read_once_do_not_displace_those_that_wait_for_their_read() {
 #[test]
 fn reads_in_an_empty_cache_cost_no_entry_and_count_when_it_fills() {
     let mut cache = Replica::new(&[]);
-    cache.fill(SESSIONS[1], 30, 3);
-    assert_eq!(cache.state.applied().0, 2 + SESSIONS[1].filling(30).end);
+    cache.fill(PAGES, 30, 3);
+    assert_eq!(cache.state.applied().0, 2 + PAGES.filling(30).end);
     cache.fill(FLOOD, 150, 0);
-    assert_eq!(cache.lost(SESSIONS[1], 30), 0);
+    assert_eq!(cache.lost(PAGES, 30), 0);
 }
 
 #[test]
-fn many_sessions_that_were_read_twice_outlast_a_flood_of_their_size() {
+fn many_items_that_were_read_twice_outlast_a_flood_of_their_size() {
     let mut cache = Replica::new(&[]);
-    cache.fill(SESSIONS[1], 30, 2);
+    cache.fill(PAGES, 30, 2);
     cache.fill(FLOOD, 200, 0);
-    assert_eq!(cache.lost(SESSIONS[1], 30), 0);
+    assert_eq!(cache.lost(PAGES, 30), 0);
 }
 
 #[test]

@@ -20,7 +20,7 @@ impl Model {
             let class = self.class(key, item);
             let view =
                 views.entry(class).or_insert(ClassView { class, queues: Default::default() });
-            let queue = &mut view.queues[item.segment as usize];
+            let queue = &mut view.queues[item.segment.queue() as usize];
             queue.items += 1;
             queue.bytes += self.cost(key, &item.value);
             queue.oldest = queue.oldest.into_iter().chain([LogPosition(item.order)]).min();
@@ -51,16 +51,20 @@ impl Model {
     pub(super) fn evict_by_class(&mut self, writer: Option<Writer>) {
         let (views, limit, mut policy) = (&self.views(), self.memory_limit(), self.policy.clone());
         let (now, time) = (LogPosition(self.at), UnixMillis(self.now));
-        let chosen =
-            policy.evict(&Shortage { views, writer, now, time, limit }, |class, segment| {
-                let key = self.oldest(class, segment);
-                let bytes = self.cost(&key, &self.items[&key].value);
-                Some(((class, key), bytes))
-            });
-        let (class, key) = chosen.unwrap();
-        let sizes = views.iter().map(|view| (view.class, view.bytes()));
-        let sizes = sizes.chain(writer.map(|writer| (writer.class, writer.growth)));
-        let used = sizes.filter(|it| it.0.group == class.group).map(|it| it.1).sum();
+        let shortage = Shortage { views, writer, now, time, limit };
+        let chosen = policy.evict(&shortage, |class, segment| {
+            let key = self.oldest(class, segment);
+            let bytes = self.cost(&key, &self.items[&key].value);
+            Some(((class, key), bytes))
+        });
+        let Some((class, key)) = chosen else {
+            let class = shortage.last_resort(policy.reserves()).unwrap();
+            let oldest = self.oldest(class, Segment::Returned);
+            self.items.get_mut(&oldest).unwrap().segment = Segment::Lapsed;
+            return self.evict_by_class(writer);
+        };
+        let growth = writer.filter(|it| it.class.group == class.group).map_or(0, |it| it.growth);
+        let used = ClassView::bytes_of_group(views, class.group) + growth;
         assert!(policy.reserves().bytes_of(class.group, limit) < used);
         self.policy = policy;
         self.remove(&key, Cause::Evicted);

@@ -67,7 +67,7 @@ fn run(seed: u64) {
         index += 1 + rng.below(2);
         clock += rng.pick(&[0, 1, 7, 40, 300]);
         if rng.below(100) == 0 {
-            clock += 11 * 60 * 1000;
+            clock += rng.pick(&[11, 11, 119]) * 60 * 1000;
         }
         let stamp = clock - rng.below(60);
         let who = rng.index(3);
@@ -110,6 +110,10 @@ fn run(seed: u64) {
         }
         let stats = reader.stats();
         assert_eq!(stats.evictions, model.evicted, "{context}");
+        for key in KEYS.into_iter().filter(|key| model.get(key, 0).is_some()) {
+            let have = steady.cache.store.find(hash(key), key).unwrap().segment;
+            assert_eq!(have, model.items[key].segment, "{context} {key:?}");
+        }
         assert!(model.bytes() <= stats.bytes, "{context}");
         lowered = !model.settings.evict && (lowered || stats.memory_limit < stats.bytes);
         assert!(lowered || stats.bytes <= stats.memory_limit, "{context} {stats:?}");

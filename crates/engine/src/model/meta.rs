@@ -34,7 +34,7 @@ impl Model {
             matches!((old.deadline, bound), (Some(ends), Some(bound)) if left(ends) < left(bound));
         let won = !old.token && (early || old.stale);
         self.items.get_mut(get.key).unwrap().token |= won;
-        let shown = self.shown(get.key, get.touch, &old);
+        let shown = self.shown(get.key, get.touch, &old, true);
         self.meta_outcome(shown, won, old.deadline)
     }
 
@@ -80,7 +80,8 @@ impl Model {
         match touch.map(|expiry| self.deadline(expiry)) {
             Some(Ok(deadline)) => new.deadline = deadline,
             Some(Err(())) => {
-                self.remove(delete.key, Cause::Deleted);
+                let cause = if delete.mark_stale { Cause::Cleared } else { Cause::Deleted };
+                self.remove(delete.key, cause);
                 return Outcome::Deleted;
             }
             None => {}
@@ -107,13 +108,13 @@ impl Model {
         item.cas = cas;
         item.base64 |= ma.base64 && !is_there;
         let old = item.clone();
-        let shown = self.shown(key, ma.touch, &old);
+        let shown = self.shown(key, ma.touch, &old, false);
         self.meta_outcome(shown, !is_there, old.deadline.filter(|_| is_there))
     }
 
     /// `old`, with the deadline that a touch gives it.
-    fn shown(&mut self, key: &[u8], touch: Option<Expiry>, old: &ModelItem) -> Item {
-        let touched = touch.and_then(|expiry| self.touch(key, expiry));
+    fn shown(&mut self, key: &[u8], touch: Option<Expiry>, old: &ModelItem, is_read: bool) -> Item {
+        let touched = touch.and_then(|expiry| self.touch(key, expiry, is_read));
         let deadline = touched.map(|item| item.deadline);
         let item = old.item(key);
         Item { deadline: deadline.unwrap_or(item.deadline), ..item }

@@ -20,7 +20,8 @@ pub(crate) enum Rank {
 impl Rank {
     #[inline(always)]
     pub(crate) fn of(key: &[u8], value_len: usize, is_session: bool, segment: Segment) -> Self {
-        match (is_session, matches!(segment, Segment::Protected | Segment::Rewritten)) {
+        let is_session = is_session || segment == Segment::Lapsed;
+        match (is_session, !matches!(segment, Segment::Probation | Segment::Used)) {
             (true, true) => Self::ActiveSession,
             (true, false) => Self::NewSession,
             (false, true) if !is_lock(key, value_len) => Self::Active,
@@ -35,11 +36,16 @@ pub fn is_session(key: &[u8], value_len: usize, is_reserved: bool) -> bool {
     is_of_sessions(key, is_reserved) && !is_lock(key, value_len)
 }
 
+/// Whether a key looks like that of a session, or of a session's lock or companion.
+#[inline]
+pub fn is_part_of_session(key: &[u8], is_reserved: bool) -> bool {
+    is_reserved || mentions::<SESS>(key) || session_keys::is_session(key)
+}
+
 /// Whether a key looks like that of a session, or of a lock with the prefix of its session.
 #[inline]
 pub(crate) fn is_of_sessions(key: &[u8], is_reserved: bool) -> bool {
-    (is_reserved || mentions::<SESS>(key) || session_keys::is_session(key))
-        && !session_keys::is_companion(key)
+    is_part_of_session(key, is_reserved) && !session_keys::is_companion(key)
 }
 
 #[inline]

@@ -225,7 +225,7 @@ const LIMIT_PARTS: u64 = 50;
 const BYTES_MAX: u64 = 64 << 20;
 /// A set as the allocator rounds it, and its pointer.
 const SET_BYTES: u64 = size_of::<Set>().next_multiple_of(64) as u64 + 8;
-const CAUSES: [Cause; 8] = [
+const CAUSES: [Cause; 9] = [
     Cause::Expired,
     Cause::Evicted,
     Cause::Flushed,
@@ -234,4 +234,5 @@ const CAUSES: [Cause; 8] = [
     Cause::Renamed,
     Cause::Emptied,
     Cause::WriteRefused,
+    Cause::Cleared,
 ];

@@ -64,9 +64,17 @@ impl SessionEnds {
         }
     }
 
-    /// Notes the end of a session, which `held` no longer counts.
+    /// Notes the eviction of a session whose user has not come back. That is no logout, because
+    /// crawlers leave such sessions by the thousand.
+    pub(crate) fn note_unreturned_eviction(&mut self, at: UnixMillis) {
+        (self.evicted, self.last_eviction) = (self.evicted + 1, Some(at));
+    }
+
+    /// Notes the end of a session, which `held` no longer counts. At least `others` are left, also
+    /// if their keys are unknown.
     #[inline]
-    pub(crate) fn note(&mut self, Removal { cause, at, .. }: Removal, held: &mut HeldSessions) {
+    pub(crate) fn note(&mut self, removal: Removal, held: &mut HeldSessions, others: u64) {
+        let Removal { cause, at, .. } = removal;
         let window = &mut self.window;
         window.deleted = window.deleted.saturating_sub(std::mem::take(&mut held.added));
         if window.ends_at <= at || window.count() == 0 {
@@ -87,17 +95,19 @@ impl SessionEnds {
                 self.last_flush = self.last_flush.max(Some(at));
                 (&mut self.flushed, &mut window.flushed)
             }
-            Cause::Deleted | Cause::PastDeadline | Cause::Emptied | Cause::WriteRefused => {
-                (&mut self.deleted, &mut window.deleted)
-            }
+            Cause::Deleted
+            | Cause::Cleared
+            | Cause::PastDeadline
+            | Cause::Emptied
+            | Cause::WriteRefused => (&mut self.deleted, &mut window.deleted),
         };
         *total += 1;
         *recent += 1;
         let count = window.count();
         let gives_way =
             |last: MassLoss| last.count < count || WINDOW_MS < at.0.saturating_sub(last.at.0);
-        if MASS_MIN <= count
-            && held.count + count <= count * MASS_PARTS
+        if MASS_LOGOUT_MIN <= count
+            && held.count.max(others) + count <= count * MASS_PARTS
             && self.last_mass_loss.is_none_or(gives_way)
         {
             self.last_mass_loss = Some(MassLoss { at, count, cause: window.main_cause() });
@@ -122,5 +132,6 @@ impl Window {
 }
 
 const WINDOW_MS: u64 = 60_000;
-const MASS_MIN: u64 = 20;
+/// The end of fewer sessions than this is no mass logout.
+pub const MASS_LOGOUT_MIN: u64 = 20;
 const MASS_PARTS: u64 = 10;

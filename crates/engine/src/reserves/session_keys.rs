@@ -1,4 +1,4 @@
-//! The keys that the session reserve covers.
+//! The keys of known session stores, for the session reserve and for returned items.
 //!
 //! Replicas evict by this table, so it is frozen: any change needs a new state version. Each
 //! pattern is at a fixed distance from an end of the key, because a search would slow every write.
@@ -49,6 +49,12 @@ pub(crate) fn is_session(stored: &[u8]) -> bool {
 pub(crate) fn is_companion(stored: &[u8]) -> bool {
     let key = if stored.starts_with(b"~") { Database::split(stored).1 } else { stored };
     COMPANIONS.iter().any(|it| key.starts_with(it))
+}
+
+/// Whether a stored key is a Tomcat ID without a prefix or a suffix.
+pub(crate) fn is_bare_id(stored: &[u8]) -> bool {
+    let key = Database::split(stored).1;
+    key.len() == 32 && is_tomcat_id(key)
 }
 
 /// Matches `<32 upper-case hex digits>[-<node id>][.<jvmRoute>]`. Hashed cache keys are usually in

@@ -11,6 +11,7 @@ use super::{CHECKSUM_LEN, HEADER_LEN, MAGIC, PAYLOAD_LEN, VERSION};
 use crate::chains::BrokenChains;
 use crate::codec::Put;
 use crate::eviction::Policy;
+use crate::eviction::returns::Returns;
 use crate::shared::Stripe;
 use crate::slot::Slot;
 use crate::{
@@ -25,6 +26,7 @@ pub struct Frozen {
     part: Option<Part>,
     share: Option<Share>,
     policy: Option<Policy>,
+    returns: Option<Returns>,
     broken: Option<BrokenChains>,
     stripes: Vec<Arc<Stripe>>,
     origins: Vec<FrozenOrigin>,
@@ -69,6 +71,7 @@ impl Frozen {
             part: cache.part,
             share: cache.share.as_deref().cloned(),
             policy: cache.store.policy.clock().map(|_| cache.store.policy.clone()),
+            returns: cache.store.returns.clone(),
             broken: cache.broken.digest().map(|_| cache.broken.clone()),
             stripes: cache.store.stripes(),
             origins: origins.collect(),
@@ -133,6 +136,7 @@ impl Frozen {
             .chain(part.map(Record::Part))
             .chain(share.map(Record::Share))
             .chain(policy.map(Record::Policy))
+            .chain(self.returns.map(Record::Returns))
             .chain(self.broken.map(Record::Chains));
         let end = std::iter::once(Record::End { items, digest });
         // The items are sorted lazily, when the first item is requested.

@@ -5,6 +5,7 @@ use crate::batch::{decode_part, encode_part};
 use crate::cache::Counters;
 use crate::chains::BrokenChains;
 use crate::codec::{Cursor, Put};
+use crate::eviction::returns::Returns;
 use crate::eviction::{Policy, Segment};
 use crate::ids::LogPosition;
 use crate::item::{Deadline, Marks};
@@ -12,8 +13,8 @@ use crate::outcome::{decode_item, encode_item};
 use crate::shared::Times;
 use crate::{
     Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS,
-    STATE_VERSION_OF_READS, STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings, Share,
-    UnixMillis,
+    STATE_VERSION_OF_READS, STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_RETURNS,
+    STATE_VERSION_OF_SESSIONS, Settings, Share, UnixMillis,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub(super) enum Record {
     Share(Share),
     /// The state of eviction, from version 7 on.
     Policy(Policy),
+    /// From version 11 on.
+    Returns(Returns),
     /// From version 10 on.
     Chains(BrokenChains),
     /// An item, which can have marks from version 2 on, and be protected from version 4 on.
@@ -82,6 +85,10 @@ impl Record {
                 output.push(if policy.is_current() { POLICY } else { POLICY_V7 });
                 policy.encode(output);
             }
+            Self::Returns(returns) => {
+                output.push(RETURNS);
+                returns.encode(output);
+            }
             Self::Chains(chains) => {
                 output.push(CHAINS);
                 chains.encode(output);
@@ -91,21 +98,17 @@ impl Record {
                 encode_part(*part, output);
             }
             Self::Item { order, segment, item } => {
-                match (segment, item.marks) {
-                    (Segment::Probation, Marks::NONE) => output.push(ITEM),
-                    (Segment::Probation, marks) => {
-                        output.extend_from_slice(&[MARKED_ITEM, marks.to_byte()]);
-                    }
-                    (Segment::Used, marks) => {
-                        output.extend_from_slice(&[USED_ITEM, marks.to_byte()]);
-                    }
-                    (Segment::Rewritten, marks) => {
-                        output.extend_from_slice(&[REWRITTEN_ITEM, marks.to_byte()]);
-                    }
-                    (Segment::Protected, marks) => {
-                        output.extend_from_slice(&[PROTECTED_ITEM, marks.to_byte()]);
-                    }
-                }
+                let tag = match segment {
+                    Segment::Probation if item.marks == Marks::NONE => ITEM,
+                    Segment::Probation => MARKED_ITEM,
+                    Segment::Used => USED_ITEM,
+                    Segment::Rewritten => REWRITTEN_ITEM,
+                    Segment::Protected => PROTECTED_ITEM,
+                    Segment::Returned => RETURNED_ITEM,
+                    Segment::Lapsed => LAPSED_ITEM,
+                };
+                output.push(tag);
+                output.extend((tag != ITEM).then_some(item.marks.to_byte()));
                 output.put_u64(order.0);
                 encode_item(item, output);
             }
@@ -136,6 +139,9 @@ impl Record {
     /// The first version that can encode this record.
     pub(super) fn version(&self) -> u16 {
         match self {
+            Self::Returns(_) | Self::Item { segment: Segment::Returned | Segment::Lapsed, .. } => {
+                STATE_VERSION_OF_RETURNS.into()
+            }
             Self::Policy(policy) if policy.reserves().session_percent() != 0 => {
                 STATE_VERSION_OF_SESSIONS.into()
             }
@@ -165,14 +171,18 @@ impl Record {
             LIMIT => Self::Limit { memory_limit: cursor.u64()? },
             SHARE => Self::Share(Share::decode(cursor.sized()?)?),
             tag @ (POLICY_V7 | POLICY) => Self::Policy(Policy::decode(cursor, tag == POLICY)?),
+            RETURNS => Self::Returns(Returns::decode(cursor)?),
             CHAINS => Self::Chains(BrokenChains::decode(cursor)?),
             PART => Self::Part(decode_part(cursor).ok()?),
-            tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM | USED_ITEM | REWRITTEN_ITEM) => {
+            tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM | USED_ITEM | REWRITTEN_ITEM
+            | RETURNED_ITEM | LAPSED_ITEM) => {
                 let marks = if tag == ITEM { Marks::NONE } else { Marks::from_byte(cursor.u8()?)? };
                 let segment = match tag {
                     PROTECTED_ITEM => Segment::Protected,
                     USED_ITEM => Segment::Used,
                     REWRITTEN_ITEM => Segment::Rewritten,
+                    RETURNED_ITEM => Segment::Returned,
+                    LAPSED_ITEM => Segment::Lapsed,
                     _ => Segment::Probation,
                 };
                 let order = LogPosition(cursor.u64()?);
@@ -241,3 +251,6 @@ const USED_ITEM: u8 = 13;
 const POLICY: u8 = 14;
 const REWRITTEN_ITEM: u8 = 15;
 const CHAINS: u8 = 16;
+const RETURNS: u8 = 17;
+const RETURNED_ITEM: u8 = 18;
+const LAPSED_ITEM: u8 = 19;

@@ -1,5 +1,6 @@
 //! Restores a state from the bytes of a snapshot.
 
+use std::mem::replace;
 use std::sync::Arc;
 
 use canary::Canary;
@@ -150,10 +151,9 @@ impl Restorer {
         }
         match (&mut self.stage, record) {
             (Stage::Start, Record::State(scalars)) => {
-                self.state.applied = scalars.applied;
-                self.state.cache.times = scalars.times;
-                self.state.cache.settings = scalars.settings;
-                self.state.cache.counters = scalars.counters;
+                let cache = &mut self.state.cache;
+                (cache.times, cache.settings) = (scalars.times, scalars.settings);
+                (cache.counters, self.state.applied) = (scalars.counters, scalars.applied);
                 self.stage = Stage::Items;
                 Ok(())
             }
@@ -177,6 +177,10 @@ impl Restorer {
                 self.state.cache.store.policy = policy;
                 Ok(())
             }
+            (Stage::Items, Record::Returns(returns)) => {
+                self.state.cache.store.returns = Some(returns);
+                Ok(())
+            }
             (Stage::Items, Record::Chains(chains)) => {
                 self.state.cache.broken = chains;
                 Ok(())
@@ -185,8 +189,8 @@ impl Restorer {
                 self.push_item(order, segment, item)
             }
             (Stage::Items, Record::Origin { origin, last_seq, last_active, batches }) => {
-                self.stage =
-                    Stage::Origins(OpenOrigin::new(origin, last_seq, last_active, batches));
+                let open = OpenOrigin::new(origin, last_seq, last_active, batches);
+                self.stage = Stage::Origins(open);
                 Ok(())
             }
             (Stage::Origins(open), Record::Origin { origin, last_seq, last_active, batches }) => {
@@ -194,7 +198,7 @@ impl Restorer {
                     return Err("origins out of order");
                 }
                 let next = OpenOrigin::new(origin, last_seq, last_active, batches);
-                let done = std::mem::replace(open, next);
+                let done = replace(open, next);
                 self.close(done)
             }
             (Stage::Origins(open), Record::Batch { seq, outcomes }) => {
@@ -204,8 +208,7 @@ impl Restorer {
                 open.push_outcome(outcome, &self.state.cache.store)
             }
             (Stage::Items | Stage::Origins(_), Record::End { items, digest }) => {
-                let ended = std::mem::replace(&mut self.stage, Stage::End { digest });
-                if let Stage::Origins(open) = ended {
+                if let Stage::Origins(open) = replace(&mut self.stage, Stage::End { digest }) {
                     self.close(open)?;
                 }
                 let held = self.state.cache.store.totals().items;

@@ -97,9 +97,12 @@ fn a_sasl_user_that_no_poll_has_seen_is_removed_too() {
 }
 
 #[test]
-fn a_user_that_is_commented_out_draws_a_warning() {
-    let users = Users::new(b"ann:a\n#bob:b", None, Path::new("file")).unwrap();
-    assert!(users.warnings(Format::Ascii).concat().starts_with("line 2: # begins no comment"));
+fn a_user_that_is_commented_out_cannot_log_in() {
+    let text = b"# Users of the shop\nann:#a\n#bob:b\n  # eve:e";
+    let users = Users::new(text, None, Path::new("file")).unwrap();
+    assert_eq!(users.names().collect::<Vec<_>>(), [b"ann"]);
+    assert!(users.find(b"ann", b"#a", Format::Ascii).is_some());
+    assert!(users.find(b"#bob", b"b", Format::Ascii).is_none());
 }
 
 fn file(text: &[u8]) -> tempfile::NamedTempFile {

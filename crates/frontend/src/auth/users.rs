@@ -3,8 +3,8 @@
 //! # Source
 //!
 //! memcached's `authfile.c` (`-Y`) and `sasl_defs.c` (`MEMCACHED_SASL_PWDB`). Unlike there a file
-//! may have more than eight users, and a line that cannot be read is an error instead of a user
-//! that silently does not exist.
+//! may have more than eight users, `#` begins a comment line, and a line that cannot be read is an
+//! error instead of a user that silently does not exist.
 //!
 //! Cyrus SASL appends `@HOSTNAME` to a login name before memcached looks it up, so existing files
 //! have lines `user@HOSTNAME:password`.
@@ -114,7 +114,7 @@ impl Users {
         }
         let mut logins = Vec::new();
         for (line, text) in (1..).zip(lines(text)) {
-            if text.trim_ascii().is_empty() {
+            if text.trim_ascii().first().is_none_or(|first| *first == b'#') {
                 continue;
             }
             match split(text) {
@@ -162,9 +162,7 @@ impl Users {
         let warnings = self.logins.iter().filter_map(|login| {
             let needs_realm =
                 login.user_and_realm().is_some_and(|(user, _)| !self.has(user.as_bytes()));
-            let why = if login.name.starts_with(b"#") {
-                "# begins no comment, so this user can log in: delete the line instead"
-            } else if login.is_padded() {
+            let why = if login.is_padded() {
                 "the name or password begins or ends with a space, which clients must send too"
             } else if format == Format::Sasl && login.rest.contains(&b':') {
                 "the password has a colon, so its part before the colon is admitted too, as in \

@@ -99,9 +99,7 @@ impl<B: Backend> Session<B> {
         match self.passed.take() {
             Some(WaitResult::Certs(Ok(_))) => reply_to.done(self.output.bytes()),
             Some(WaitResult::Certs(Err(why))) => reply_to.server_error(&why, self.output.bytes()),
-            None | Some(WaitResult::Barrier(_) | WaitResult::Page(_) | WaitResult::Stats) => {
-                return Err(Need::Certs);
-            }
+            _ => return Err(Need::Certs),
         }
         Ok(())
     }

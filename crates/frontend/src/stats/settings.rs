@@ -21,7 +21,11 @@ impl Stats<'_> {
                 "maxconns" => &options.connections_max,
                 "num_threads" => &shared.open.len(),
                 "tcp_backlog" => &options.backlog,
-                "item_size_max" => &options.item_len_max,
+                "item_size_max" => {
+                    let of_cluster =
+                        backend.item_len_max().filter(|_| options.follows_item_len_max);
+                    &of_cluster.unwrap_or(0).max(options.item_len_max as u64)
+                }
                 "reqs_per_event" => &options.requests_per_turn,
                 "stat_key_prefix" => &char::from(options.prefix_delimiter),
                 "detail_enabled" => &yes_no(shared.prefixes.is_on()),

@@ -296,6 +296,24 @@ fn certificates_of_clients_are_verified_as_told() {
 }
 
 #[test]
+fn removing_a_ca_closes_the_connections_of_its_clients_alone() {
+    let (ca, other) = (TestCa::new(), TestCa::new());
+    let [own, foreign] = [&ca, &other].map(|it| fs::read(it.options().ca.unwrap()).unwrap());
+    let file = ca.file("clients.crt", &[&own[..], &foreign].concat());
+    let options = TlsOptions { verify: Verify::Require, ca: Some(file.clone()), ..ca.options() };
+    let fixture = Fixture::start(options);
+    let [mut stays, mut goes] = [&ca, &other]
+        .map(|it| fixture.client(&config_of(&ca, BOTH, Some((it, "client")))).unwrap());
+    ask(&mut goes, b"refresh_certs\r\n", "OK\r\n");
+    ask(&mut goes, b"mn\r\n", "MN\r\n");
+    fs::write(file, own).unwrap();
+    ask(&mut stays, b"refresh_certs\r\n", "OK\r\n");
+    let end = goes.read(&mut [0]).map_err(|error| error.kind());
+    assert!(matches!(end, Ok(0) | Err(io::ErrorKind::UnexpectedEof)), "{end:?}");
+    ask(&mut stays, b"mn\r\n", "MN\r\n");
+}
+
+#[test]
 fn the_least_version_and_the_cipher_suites_are_kept_to() {
     let ca = TestCa::new();
     let (old, new) = (config_of(&ca, &[&TLS12], None), config_of(&ca, &[&TLS13], None));

@@ -130,6 +130,11 @@ impl BinaryReply {
             | ProtocolError::FlushNotAllowed => {
                 self.failure(Status::AuthError, b"Auth failure.", out);
             }
+            // Not `AuthError`, for which clients close the connection or log in again.
+            ProtocolError::FlushRefused => {
+                let text = error.text().trim_start_matches("CLIENT_ERROR ");
+                self.failure(Status::Invalid, text.as_bytes(), out);
+            }
             ProtocolError::NotMemcached => {}
             ProtocolError::ShutdownNotEnabled
             | ProtocolError::ShutdownNotEnabledServer

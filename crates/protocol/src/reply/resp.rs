@@ -217,6 +217,12 @@ impl RespReply {
                 self.failure("WRONGPASS", "invalid user or password", out);
             }
             ProtocolError::FlushNotAllowed => self.failure("NOPERM", "-F forbids flushing", out),
+            ProtocolError::FlushRefused => {
+                let why = "flushing is not allowed, to protect sessions: run raftcached delete --all \
+                           with --keep-sessions, or with --end-sessions to log everybody out; its \
+                           option -n selects one database";
+                self.failure("NOPERM", why, out);
+            }
             ProtocolError::TooLarge => self.error(ProtocolError::Resp(RespError::TooLarge), out),
             _ => self.failure("UNSUPPORTED", error.text(), out),
         }

@@ -43,6 +43,13 @@ pub(super) fn announce<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     Ok(Request::Admin(Admin::Announce(tool.ok_or(ProtocolError::UnknownCommand)?)))
 }
 
+pub(super) fn ended(words: Words<'_>) -> RequestResult<'_> {
+    let keys = crate::Keys::words(words);
+    let is_key = |word| crate::base64::decoded_len(word).is_some();
+    let is_valid = keys.clone().nth(crate::ENDED_KEYS_MAX).is_none() && keys.clone().all(is_key);
+    is_valid.then_some(Request::Ended { keys }).ok_or(ProtocolError::BadFormat)
+}
+
 pub(super) fn verbosity<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     Ok(Request::Admin(Admin::Verbosity { level: number(arguments.get(0))? }))
 }

@@ -100,8 +100,8 @@ pub(crate) enum CliCommand {
     /// Drain a node, then stop it
     ///
     /// As with SIGTERM, the node fails health checks, transfers leadership, finishes requests in
-    /// flight and stops. If the cluster would lose its quorum, the command refuses, or only warns
-    /// if the items are on disk. Exit status: 0 stopped, 1 not stopped, 2 usage, 4 refused as
+    /// flight and stops. The command refuses if the cluster would lose its quorum, or the last
+    /// copy of its items. Exit status: 0 stopped, 1 not stopped, 2 usage, 4 refused as
     /// unsafe.
     Drain(DrainOptions),
     /// Copy the items of a running memcached, Redis or Valkey to the cluster
@@ -119,14 +119,15 @@ pub(crate) enum CliCommand {
     Backup(BackupOptions),
     /// Load the items of a backup into the cluster
     ///
-    /// Existing items are kept. A corrupt file is refused before anything is stored. Exit status: 0
-    /// done, 1 item refused or failed, 2 usage.
+    /// Existing items are kept, and sessions whose users have logged out stay ended. A corrupt file
+    /// is refused before anything is stored. Exit status: 0 done, 1 item refused or failed, 2
+    /// usage.
     Restore(RestoreOptions),
-    /// Delete the keys with a prefix
+    /// Delete the keys with a prefix, or all keys
     ///
-    /// Clears an application's cache or stuck locks in all shards, also under -F. Try --dry-run
-    /// first, because deleting a session logs its user out. Exit status: 0 done, 1 keys may be
-    /// left, 2 usage.
+    /// Clears an application's cache or stuck locks in all shards, also under -F. If 20 sessions or
+    /// more are among the keys, it needs --keep-sessions or --end-sessions. Exit status: 0 done, 1
+    /// keys may be left, 2 usage, 4 refused as unsafe.
     Delete(DeleteOptions),
     /// Benchmark a server, and check that it loses no item
     ///
@@ -149,8 +150,7 @@ pub(crate) enum CliCommand {
     Config(ConfigCommand),
     /// Print configuration for an application or a tool
     ///
-    /// The settings keep sessions alive during a failover. A closing comment gives the option of
-    /// the nodes that protects the sessions from eviction. For haproxy and systemd, the addresses
+    /// The settings keep sessions alive during a failover. For haproxy and systemd, the addresses
     /// come from a node. Exit status: 0 done, 1 no node responds, 2 usage.
     #[command(arg_required_else_help = true)]
     Gen(GenerateOptions),
@@ -316,7 +316,7 @@ pub(crate) struct DevOptions {
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_REDIS_LISTEN", hide_env_values = true)]
     pub(crate) redis_listen: Option<HostPort>,
 
-    /// Directory for logs and PID files [default: temporary]
+    /// Directory for items, logs and PID files [default: temporary]
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 
@@ -349,6 +349,9 @@ pub(crate) struct NodeFlags {
     /// Reserve memory for the keys of known session stores, as for `server`
     #[arg(long, value_name = "PERCENT")]
     session_reserve: Option<String>,
+    /// Execute a flush that logs many users out, as test suites need
+    #[arg(long)]
+    allow_flush: bool,
     /// Maximum number of client connections of each node
     #[arg(short = 'c', long, value_name = "COUNT", allow_negative_numbers = true)]
     conn_limit: Option<String>,
@@ -387,7 +390,8 @@ impl NodeFlags {
         let evictions = self.disable_evictions.then(|| "--disable-evictions".to_owned());
         let verbose = std::iter::repeat_n("-v".to_owned(), usize::from(self.verbose));
         let reserves = self.reserve.iter().map(|reserve| format!("--reserve={reserve}"));
-        given.chain(reserves).chain(evictions).chain(verbose).collect()
+        let flush = self.allow_flush.then(|| "--allow-flush".to_owned());
+        given.chain(reserves).chain(evictions).chain(flush).chain(verbose).collect()
     }
 }
 
@@ -507,13 +511,11 @@ pub(crate) struct DrainOptions {
     #[arg(env = "RAFTCACHED_ADMIN", hide_env_values = true)]
     pub(crate) admin: HostPort,
 
-    /// Stop the node even if the cluster loses its quorum
+    /// Stop the node even if the cluster loses its quorum or its items
     #[arg(long)]
     pub(crate) force: bool,
 
-    /// Refuse to break the quorum even if all items are on disk
-    ///
-    /// For rolling restarts. Without disks, also refuse to stop the last copy of the items.
+    /// No effect: this is the default
     #[arg(long, conflicts_with = "force")]
     pub(crate) strict_quorum_check: bool,
 }

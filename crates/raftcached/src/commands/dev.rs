@@ -34,10 +34,10 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), Failure> {
     let started = Instant::now();
     // One thread reports events, restarts nodes and serves the page.
     STDOUT.detach();
-    let nodes = plan(options)?;
+    let (dir, _removed_at_the_end) = directory(options)?;
+    let nodes = plan(options, &dir)?;
     check_ports(&nodes)?;
     let page = options.with_page.map(Page::bind).transpose().map_err(Failure::system)?;
-    let (dir, _removed_at_the_end) = directory(options)?;
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let respawn = options.respawn.0.map(Duration::from_secs_f64);
     let commands = Commands::new(&program, &dir, respawn.is_some());
@@ -108,7 +108,7 @@ struct NodePlan {
     by_hand: Vec<String>,
 }
 
-fn plan(options: &DevOptions) -> Result<Vec<NodePlan>, Failure> {
+fn plan(options: &DevOptions, dir: &Path) -> Result<Vec<NodePlan>, Failure> {
     let port = options.port;
     if port == 0 || PORT_MAX < port {
         let error = anyhow::anyhow!(
@@ -147,7 +147,10 @@ fn plan(options: &DevOptions) -> Result<Vec<NodePlan>, Failure> {
         ];
         let redis = redis_address(options, at)?;
         let redis_option = redis.as_ref().map(|address| format!("--redis-listen={address}"));
-        let passed_on = || redis_option.clone().into_iter().chain(options.passed_on.words());
+        let disk = format!("--data-dir={}", dir.join(&name).join("data").display());
+        let passed_on = || {
+            [disk.clone()].into_iter().chain(redis_option.clone()).chain(options.passed_on.words())
+        };
         let words = words.into_iter().chain(passed_on()).collect();
         let by_hand = by_hand.into_iter().chain(passed_on()).collect();
         let node = NodePlan { name, client, redis, peer, admin, words, by_hand };
@@ -289,7 +292,7 @@ async fn print_welcome(
          {kill}\n  \
          {read}\n  \
          {status}\n\n\
-         Wait until a killed node is back before you kill another one: two of three are the quorum.\n\
+         Two of three nodes are the quorum. If you kill two, clients get errors until one is back.\n\
          To watch the nodes, open http://{console} in a browser.\n\
          The log of n1 is {dir}/n1/log. Ctrl-C stops all three nodes.\n",
         one = one.name,
@@ -358,15 +361,13 @@ async fn describe_leader(nodes: &[NodePlan], commands: &Commands) -> String {
         }
         tokio::time::sleep(POLL).await;
     }
-    // A node that came back empty does not know the cluster that it was in, and names no voter.
+    let mut dead = Vec::new();
     for node in nodes {
-        if let Ok(status) = status::ask_one(&node.admin).await
-            && let Some(advice) = commands.without_leader(nodes, &status)
-        {
-            return advice;
+        if status::ask_one(&node.admin).await.is_err() {
+            dead.push(node);
         }
     }
-    "no node is left: all items are lost".to_owned()
+    commands.without_leader(nodes, &dead)
 }
 
 /// The node that leads and knows it; a node that others have just voted for may yet fail.

@@ -6,8 +6,8 @@ use crate::commands::cli::DrainOptions;
 use crate::commands::http::{self, Late};
 use crate::commands::member::Exit;
 use crate::config::values::HostPort;
-use crate::run::admin::{FORCE, STRICT};
-use crate::streams::{print_error, print_line};
+use crate::run::admin::FORCE;
+use crate::streams::print_line;
 
 /// Exit status 0 once the node has ended, 4 without proof that the others can take over, else 1; with
 /// the reason.
@@ -18,11 +18,7 @@ pub(crate) fn run(options: &DrainOptions) -> anyhow::Result<u8> {
 
 async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
     let admin = &options.admin;
-    let path = match options {
-        DrainOptions { force: true, .. } => format!("/v1/drain?{FORCE}"),
-        DrainOptions { strict_quorum_check: true, .. } => format!("/v1/drain?{STRICT}"),
-        DrainOptions { .. } => "/v1/drain".to_owned(),
-    };
+    let path = format!("/v1/drain?{}", if options.force { FORCE } else { STRICT });
     // The node limits its own check, by timeouts that are longer between distant machines.
     let reply = tokio::select! {
         biased;
@@ -30,15 +26,7 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
         late = hangs(admin) => Err(late),
     };
     match reply {
-        Ok(reply) if reply.status == 200 => {
-            if let Some(warning) = reply.text("warning") {
-                print_error(format_args!(
-                    "{admin}: warning: {warning}. Clients get errors until enough nodes run again. \
-                     To refuse this, add --strict-quorum-check."
-                ));
-            }
-            print_line(format_args!("{admin}: draining"));
-        }
+        Ok(reply) if reply.status == 200 => print_line(format_args!("{admin}: draining")),
         Ok(reply) => {
             let why = reply.error().unwrap_or_else(|| "the node gave no reason".to_owned());
             print_line(format_args!("{admin}: refused: {why}"));
@@ -53,7 +41,7 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
             }
             return Ok(Exit::NotDone as u8);
         }
-        Err(error) if options.strict_quorum_check && error.is::<Late>() => {
+        Err(error) if !options.force && error.is::<Late>() => {
             print_line(format_args!("{admin}: undecided: {error:#}; repeat the command"));
             return Ok(Exit::Unsafe as u8);
         }
@@ -87,6 +75,8 @@ async fn hangs(admin: &HostPort) -> anyhow::Error {
     }
 }
 
+/// Without this query, a node of 0.5 with a disk gives its cluster's quorum up.
+const STRICT: &str = "strict=true";
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
 /// Covers the longest `--drain-delay` and `--drain-time`, and the rest of the shutdown.
 const END_LIMIT: Duration = Duration::from_secs(105);

@@ -88,6 +88,14 @@ fn text(it: &Explanation) -> String {
     if let Some(event) = &it.earlier_flush {
         add("Earlier", &format!("FLUSHED {}", flush(event)));
     }
+    if let Some(is_returned) = it.is_returned {
+        let how = match (is_returned, &it.reserve) {
+            (true, _) => "for two hours after each use, because its user has come back",
+            (false, Some(_)) => "only by its reserve",
+            (false, None) => "no: it has not been used like a session within two hours",
+        };
+        add("Protected", how);
+    }
     if !it.shard.is_empty() {
         add("Shard", &it.shard.join(","));
     }

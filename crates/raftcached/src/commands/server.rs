@@ -2,8 +2,8 @@
 
 use crate::commands::cli::{Cli, CliCommand};
 use crate::commands::drop_in::{self, Invocation};
-use crate::config::Config;
 use crate::config::options::Options;
+use crate::config::{Config, protection};
 use crate::failure::Failure;
 use crate::run::check;
 use crate::run::server::run_until_stopped;
@@ -22,6 +22,7 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
     drop_in::check_ignored(&options.ignored).map_err(Failure::bad_option)?;
     let checks_only = options.check;
     let (config, tuning) = configure(options, |options| options)?;
+    protection::check_node(&config).map_err(Failure::bad_option)?;
     if checks_only {
         return check::files(&config, Some(&config.name));
     }

@@ -134,6 +134,13 @@ fn auth(options: &Options) -> Result<AuthFile, OptionError> {
             }
         },
         (false, Some(file)) => AuthFile::Ascii(file_of("-Y (--auth-file)", file)?),
+        (false, None) if options.enable_sasl.is_none() && is_given(&options.sasl_pwdb) => {
+            return Err(OptionError(
+                "--sasl-pwdb or MEMCACHED_SASL_PWDB names passwords, but no client would need one: \
+                 add -S (--enable-sasl), or remove the setting"
+                    .to_owned(),
+            ));
+        }
         (false, None) => AuthFile::None,
     };
     // UDP would bypass authentication.
@@ -144,6 +151,10 @@ fn auth(options: &Options) -> Result<AuthFile, OptionError> {
         ));
     }
     Ok(auth)
+}
+
+fn is_given(file: &Option<PathBuf>) -> bool {
+    file.as_ref().is_some_and(|file| !file.as_os_str().is_empty())
 }
 
 fn dialect(options: &Options, auth: &AuthFile) -> Result<Dialect, OptionError> {
@@ -173,6 +184,19 @@ fn dialect(options: &Options, auth: &AuthFile) -> Result<Dialect, OptionError> {
 }
 
 fn tls(options: &Options) -> Result<Option<TlsOptions>, OptionError> {
+    let wishes = [
+        ("--ssl-chain-cert", is_given(&options.ssl_chain_cert)),
+        ("--ssl-key", is_given(&options.ssl_key)),
+        ("--ssl-ca-cert", is_given(&options.ssl_ca_cert)),
+        ("--ssl-verify-mode", Some(0) < options.ssl_verify_mode),
+        ("--ssl-ciphers", options.ssl_ciphers.as_ref().is_some_and(|names| !names.is_empty())),
+    ];
+    if let Some((option, _)) = wishes.iter().find(|it| it.1 && options.enable_ssl.is_none()) {
+        return Err(OptionError(format!(
+            "{option} asks for TLS, but clients would use none: add -Z (--enable-ssl), or remove \
+             the setting"
+        )));
+    }
     if options.enable_ssl != Some(true) {
         return Ok(None);
     }

@@ -65,9 +65,7 @@ pub(crate) fn warn(is_node: bool) {
             "{AGENT_CLUSTER} ignored: this is a node; for an agent, run raftcached agent"
         );
     }
-    let options = Options::augment_args(Command::new("server"));
-    let known = options.get_arguments().filter_map(|arg| arg.get_env()?.to_str());
-    let known: Vec<_> = known.chain([SECRET_VARIABLE]).chain(OF_OTHER_COMMANDS).collect();
+    let (options, known) = (Options::augment_args(Command::new("server")), known_variables());
     for (name, _) in std::env::vars_os() {
         if let Some((name, meant)) = name.to_str().and_then(|it| Some((it, meant_by(it, &known)?)))
         {
@@ -82,9 +80,16 @@ pub(crate) fn warn(is_node: bool) {
     }
 }
 
+/// The variables that set an option of any command.
+pub(super) fn known_variables() -> Vec<String> {
+    let options = Options::augment_args(Command::new("server"));
+    let of_options = options.get_arguments().filter_map(|arg| arg.get_env()?.to_str());
+    of_options.chain([SECRET_VARIABLE]).chain(OF_OTHER_COMMANDS).map(str::to_owned).collect()
+}
+
 /// The known variable of which `name` is probably a misspelling. Other unknown names are those of
 /// service links or of the user's scripts.
-fn meant_by<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
+pub(super) fn meant_by<'k>(name: &str, known: &'k [impl AsRef<str>]) -> Option<&'k str> {
     let plain = |name: &str| name.replace(['-', '_'], "").to_ascii_uppercase();
     let written = plain(name);
     // A pod may have thousands of service links, and comparing each with every option would delay
@@ -96,8 +101,8 @@ fn meant_by<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     let distance = |known: &&str| strsim::damerau_levenshtein(&plain(known), &written);
     // Short names of options are only a few edits apart from any other word.
     let is_near = |known: &&str| distance(known) <= (known.len() - PREFIX.len()) / 5;
-    let nearest = known.iter().copied().filter(is_near).min_by_key(distance);
-    nearest.filter(|_| !known.contains(&name))
+    let nearest = known.iter().map(AsRef::as_ref).filter(is_near).min_by_key(distance);
+    nearest.filter(|_| known.iter().all(|known| known.as_ref() != name))
 }
 
 /// Ignores the variable of an option if it is a service link, and white space around its value.
@@ -198,7 +203,7 @@ fn is_quoted(value: &str) -> bool {
 
 /// Whether the variable has the form of a service link. No valid option has that form, and other
 /// invalid values are still refused.
-fn is_link(name: &str, value: &str) -> bool {
+pub(super) fn is_link(name: &str, value: &str) -> bool {
     if name.ends_with("_PORT") {
         value.split_once("://").is_some_and(|(protocol, address)| {
             ["tcp", "udp", "sctp"].contains(&protocol) && address.parse::<SocketAddr>().is_ok()

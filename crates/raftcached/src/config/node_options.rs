@@ -28,6 +28,7 @@ impl NodeOptions {
                 ("peer-listen", options.peer_listen.is_some()),
                 ("reserve", options.reserve.is_some()),
                 ("session-reserve", options.session_reserve.is_some()),
+                ("allow-flush", options.allow_flush.is_some()),
                 ("quorum-reads", options.quorum_reads.is_some()),
                 ("detect-slow-nodes", options.detect_slow_nodes.is_some()),
                 ("leader-priority", options.leader_priority.is_some()),

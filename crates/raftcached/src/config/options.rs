@@ -64,6 +64,8 @@ pub(crate) struct Options {
     pub(crate) unix_mask: Option<UnixMask>,
 
     /// Item memory in MiB, or with the suffix k, m or g [default: 64]
+    ///
+    /// Without this option, a node keeps a higher limit that its cluster or its disk has.
     #[arg(short = 'm', long, value_name = "MIB", env = "RAFTCACHED_MEMORY_LIMIT")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::scalar")]
@@ -87,8 +89,9 @@ pub(crate) struct Options {
 
     /// Reserve memory for the keys of known session stores, such as 50% [default: 0]
     ///
-    /// The percentage is of the memory that --reserve leaves. Other keys borrow unused space, but
-    /// never evict these sessions within it.
+    /// Sessions whose users have come back are protected without it. The percentage is of the
+    /// memory that --reserve leaves. Other keys borrow unused space, but never evict these sessions
+    /// within it.
     #[arg(long, value_name = "PERCENT", env = "RAFTCACHED_SESSION_RESERVE")]
     #[arg(hide_env_values = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::scalar")]
@@ -105,6 +108,8 @@ pub(crate) struct Options {
     pub(crate) threads: Option<u32>,
 
     /// Maximum item size in bytes, or with the suffix k, m or g [default: 1m]
+    ///
+    /// Without this option, a node or an agent follows a higher limit of its cluster.
     #[arg(short = 'I', long, value_name = "BYTES", env = "RAFTCACHED_MAX_ITEM_SIZE")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::scalar")]
@@ -155,6 +160,15 @@ pub(crate) struct Options {
     #[arg(hide_env_values = true, help_heading = "Commands and statistics")]
     #[serde(deserialize_with = "values::switch")]
     pub(crate) disable_flush_all: Option<bool>,
+
+    /// Let a cluster execute a flush that logs many users out, as test suites need
+    ///
+    /// Otherwise a cluster refuses a flush that would end 20 sessions or more. The leader's value
+    /// applies. A node without cluster options always flushes.
+    #[arg(long, value_name = "BOOL", env = "RAFTCACHED_ALLOW_FLUSH", hide_env_values = true)]
+    #[arg(help_heading = "Commands and statistics")]
+    #[serde(deserialize_with = "values::switch")]
+    pub(crate) allow_flush: Option<bool>,
 
     /// Refuse stats cachedump and lru_crawler metadump
     #[arg(short = 'X', long, value_name = "BOOL", env = "RAFTCACHED_DISABLE_DUMPING")]
@@ -519,6 +533,11 @@ pub(crate) struct Options {
     #[serde(skip)]
     pub(crate) silent_max: Option<Millis>,
 
+    /// How often deleted items are erased from the disk: tests do not wait for hours.
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub(crate) erase_every: Option<Millis>,
+
     /// Begin a new cluster with the state in this file: `member recover` restarts a node with it.
     #[arg(long, hide = true)]
     #[serde(skip)]
@@ -593,6 +612,7 @@ macro_rules! first_said {
             $($option: $flags.$option.or($file.$option),)*
             verbose: if $flags.verbose == 0 { $file.verbose } else { $flags.verbose },
             silent_max: $flags.silent_max,
+            erase_every: $flags.erase_every,
             begin_from: $flags.begin_from,
             config: $flags.config,
             check: $flags.check,
@@ -672,7 +692,8 @@ impl Options {
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
             isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve,
-            redis_listen, secret_file, secret, log_format, session_reserve, leader_priority
+            redis_listen, secret_file, secret, log_format, session_reserve, leader_priority,
+            allow_flush
         }
     }
 }

@@ -142,7 +142,8 @@ fn authentication_decides_the_protocol() {
     assert_eq!(have("-S --sasl-pwdb x"), Ok(sasl.clone()));
     assert_eq!(have("-S --sasl-pwdb x -B ascii -B binary"), Ok(sasl), "the last word counts");
     assert_eq!(have("-Y x"), Ok((AuthFile::Ascii("x".into()), text)));
-    assert_eq!(have("--sasl-pwdb x"), Ok((AuthFile::None, None)), "only with -S");
+    assert!(have("--sasl-pwdb x").unwrap_err().contains("add -S"));
+    assert_eq!(have("--sasl-pwdb x --enable-sasl=false"), Ok((AuthFile::None, None)));
 }
 
 #[test]
@@ -157,7 +158,9 @@ fn tls_in_memcacheds_terms() {
     assert_eq!((full.key, full.ca), ("k".into(), Some("ca".into())));
     assert_eq!((full.verify, full.min_version), (Verify::Once, 3));
     assert_eq!((full.session_cache, full.ciphers.as_deref()), (true, Some("A:B")));
-    assert_eq!(config("--ssl-chain-cert c").unwrap().clients.tls, None, "only with -Z");
+    for wish in ["--ssl-chain-cert c", "--ssl-ca-cert c", "--ssl-verify-mode 2"] {
+        assert!(config(wish).unwrap_err().contains("add -Z"), "{wish}");
+    }
 }
 
 #[test]

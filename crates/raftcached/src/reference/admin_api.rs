@@ -135,7 +135,7 @@ const ROUTES: [(&str, &str, &str); 24] = [
     ("GET /readyz", "", "Status 200 if the process can read and write, else 503 with the reason. With the query `exclude=write`, reads are enough."),
     ("GET /metrics", "", "The [metrics](metrics.md)."),
     ("GET /v1/status", "", "{ClusterStatus}, as from `raftcached status -o json`."),
-    ("POST /v1/drain", "", "As `drain`. The query is `force=true`, `strict=true` or empty. Replies with `draining`, and perhaps a `warning`."),
+    ("POST /v1/drain", "", "As `drain`. The query `force=true` stands for `--force`. Replies with `draining`."),
     ("POST /v1/certs/reload", "", "Reloads the secret or the certificates for peers. Replies with `changed`, `ca`, `certificate` and `key`."),
     ("POST /v1/operator-socket", "", "Names the local socket of `backup`, `restore` and `import`."),
     ("POST /v1/explain", "{Explain}", "As [`explain`](../explain.md). Replies with an {Explanation}."),

@@ -198,22 +198,14 @@ async fn move_leader(State(admin): State<Admin>, uri: Uri) -> Response {
 }
 
 async fn drain_node<R: Role>(State(admin): State<Admin<R>>, uri: Uri) -> Response {
-    let warning = match admin.role.check_drain(uri.query()).await {
-        Ok(warning) => warning,
-        Err(error) => return failed(StatusCode::CONFLICT, &error.to_string()),
-    };
-    if let Some(warning) = &warning {
-        tracing::warn!("{warning}: draining all the same, because the items are on disk");
+    if let Err(error) = admin.role.check_drain(uri.query()).await {
+        return failed(StatusCode::CONFLICT, &error.to_string());
     }
     // Change the phase before replying, so that the caller never finds the node ready afterwards.
     admin.phase.enter(Phase::DRAINING);
     // If the channel is full, an earlier request is already ending the node.
     let _ = admin.requests.try_send(ending::Request::Drain);
-    let reply = match warning {
-        Some(warning) => json!({ "draining": true, "warning": warning }),
-        None => json!({ "draining": true }),
-    };
-    Json(reply).into_response()
+    Json(json!({ "draining": true })).into_response()
 }
 
 async fn reload_certificates<R: Role>(State(admin): State<Admin<R>>) -> Response {
@@ -338,9 +330,6 @@ const CONSOLE_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; \
 pub(crate) const EXCLUDE_WRITE: &str = "exclude=write";
 /// The query of `/v1/drain` that skips the quorum check.
 pub(crate) const FORCE: &str = "force=true";
-/// The query of `/v1/drain` that refuses to lose the quorum even if the items are on disk. An older
-/// node that does not know the query always refuses to lose the quorum.
-pub(crate) const STRICT: &str = "strict=true";
 /// The limit of a request body in bytes, far above any valid request.
 const BODY_LEN_MAX: usize = 16 * 1024;
 /// The timeout for reaching the cluster, shorter than the timeout of a health check.

@@ -56,7 +56,7 @@ impl Certificates {
         self.peers.lock().clone()
     }
 
-    /// Reloads the certificates for peers. Only new connections use them.
+    /// Reloads the certificates for peers.
     ///
     /// # Errors
     ///

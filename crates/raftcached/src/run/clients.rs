@@ -42,6 +42,7 @@ impl Clients {
         let is_on = |name| !settings.iter().any(|(known, value)| known == name && value == "no");
         clients.options = FrontendConfig {
             item_len_max: usize::try_from(config.item_len_max).unwrap_or(usize::MAX),
+            follows_item_len_max: config.unset.item_len_max,
             buffers_len_max: buffers_len.unwrap_or(usize::MAX).min(clients.options.buffers_len_max),
             operation_budget: config.timing.budget,
             auth,

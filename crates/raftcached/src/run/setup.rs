@@ -8,7 +8,7 @@ use replication::tls::{PeerTls, TlsFile};
 use crate::config::extended::{self, Tuning};
 use crate::config::options::Options;
 use crate::config::secrets::{SECRET_VARIABLE, shorten};
-use crate::config::{Config, PeerSecurity, secret_option};
+use crate::config::{Config, PeerSecurity, protection, secret_option};
 use crate::failure::Failure;
 
 /// Merges and validates the options of all sources. `defaults` fills in options that no source has
@@ -21,6 +21,7 @@ pub(crate) fn configure(
     let options = options.with_memcacheds_environment().with_secret().with_file();
     let config = Config::try_from(defaults(options.map_err(Failure::bad_option)?));
     let config = config.map_err(Failure::bad_option)?;
+    protection::check(&config).map_err(Failure::bad_option)?;
     Ok((config, tuning))
 }
 

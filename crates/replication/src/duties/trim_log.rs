@@ -181,10 +181,14 @@ impl MemoryTrimmer {
 /// Keeps the log on disk short: writes a snapshot whenever the log has grown by `snapshot_every`
 /// bytes and by at least half of the last snapshot, or at the last of its [`Turns`] before. Then
 /// removes the entries before it that no live follower needs, and the others at a later turn.
+///
+/// Once in `erase_every`, it does so however short the log is, and begins a new segment before, so
+/// that deleted items leave the disk of a quiet cluster.
 pub(crate) async fn trim_disk_log(
     replica: Arc<Replica>,
     snapshots: Arc<SnapshotStore>,
     snapshot_every: u64,
+    erase_every: Duration,
 ) {
     let (log, mut changes) = (&replica.log, replica.watch());
     // The log of earlier runs counts, or a restart would put off a snapshot until the disk is full.
@@ -192,13 +196,26 @@ pub(crate) async fn trim_disk_log(
     let mut covered = 0;
     let mut turns = Turns::new();
     let mut unpurged = None;
+    // The replica's id is random, so that the members of a cluster erase at different times.
+    let erase_ms = u64::try_from(erase_every.as_millis()).unwrap_or(u64::MAX).max(1);
+    let round = || (replica.clock.now().0 + replica.view().id() % erase_ms) / erase_ms;
+    let mut erased_round = round();
     loop {
         if let Some(saved) = unpurged {
             let Ok(point) = purge_behind(&replica, saved).await else { return };
             unpurged.take_if(|saved| saved.index <= point);
         }
         let period = snapshot_every.max(snapshots.latest().bytes / 2);
-        if let missing @ 1.. = period.saturating_sub(inherited + log.appended() - covered)
+        if std::mem::replace(&mut erased_round, round()) < erased_round {
+            log.end_segment();
+            log.grown(1).await;
+            let last = replica.view().last_index();
+            while replica.applied.index() < last.min(replica.view().last_index()) {
+                if changes.changed().await.is_err() {
+                    return;
+                }
+            }
+        } else if let missing @ 1.. = period.saturating_sub(inherited + log.appended() - covered)
             && !turns.wait(&replica, missing, period).await
         {
             continue;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use canary::Canary;
 use client::link::survey::Survey;
 use engine::{Reserves, Settings};
+use transport::pb;
 
 use crate::facts::NodeFacts;
 use crate::members::heard::MemberStatus;
@@ -19,17 +20,28 @@ impl NodeFacts {
         if Canary::LimitOfLeader.is_planted() {
             return self.options.settings;
         }
-        agree(
-            self.members.replica.reader.settings(),
-            &self.of_voters(members, MemberStatus::started_with),
-        )
+        let now = self.members.replica.reader.settings();
+        agree(now, &self.of_voters(members, |voter| voter.limits(now)))
+    }
+
+    /// This node's limits, with the cluster's in place of those that it follows.
+    pub(crate) fn own_limits(&self) -> pb::Limits {
+        let (own, unset) = (self.options.settings, self.options.unset);
+        let limits = pb::Limits {
+            follows_memory_limit: unset.memory_limit,
+            follows_item_len_max: unset.item_len_max,
+            ..own.into()
+        };
+        let Settings { memory_limit, item_len_max, .. } =
+            following(limits, self.members.replica.reader.settings());
+        pb::Limits { memory_limit, item_len_max, ..limits }
     }
 
     /// An option of each voter; `None` for a voter whose options are not known.
     pub(super) fn of_voters<T>(
         &self,
         members: &[MemberStatus],
-        option: fn(&MemberStatus) -> Option<T>,
+        option: impl Fn(&MemberStatus) -> Option<T>,
     ) -> Vec<Option<T>> {
         let voters = members.iter().filter(|member| member.voter);
         let mut options: Vec<_> = voters.map(option).collect();
@@ -40,6 +52,27 @@ impl NodeFacts {
         }
         options
     }
+}
+
+impl MemberStatus {
+    /// The limits that the member asks for in a cluster that has those of `now`; `None` if it is
+    /// down.
+    pub(crate) fn limits(&self, now: Settings) -> Option<Settings> {
+        Some(following(self.reply()?.started_with?, now))
+    }
+}
+
+/// A limit that a node was not given is the default, or the cluster's if that is higher. The node's
+/// own figure does not count then, because it may be from an old part of the log.
+fn following(limits: pb::Limits, now: Settings) -> Settings {
+    let (mut own, default) = (Settings::from(limits), Settings::default());
+    if limits.follows_memory_limit {
+        own.memory_limit = default.memory_limit.max(now.memory_limit);
+    }
+    if limits.follows_item_len_max {
+        own.item_len_max = default.item_len_max.max(now.item_len_max).min(own.memory_limit / 2);
+    }
+    own
 }
 
 /// The largest limits of all voters, and eviction only if all allow it. A voter whose options are
@@ -63,7 +96,7 @@ pub(crate) fn disagreement(cluster: &Survey, other: &Survey) -> Option<String> {
         let others = others.get(place).filter(|others| *others != own)?;
         Some(format!("{} instead of {}", spell(own), spell(others)))
     });
-    // The reverse is accepted, because the package enables the reserve on new machines only.
+    // The reverse is accepted, because a reserve on the new shard takes nothing away.
     let reserves_sessions = |it: &Survey| it.nodes().any(|node| node.session_percent() != 0);
     let unprotects = reserves_sessions(other) && !reserves_sessions(cluster);
     let differences = differences.chain(unprotects.then(|| "no --session-reserve".to_owned()));
@@ -110,6 +143,23 @@ pub(crate) mod tests {
 
     pub(crate) const LARGE: Settings = started(256, true, 2048);
     pub(crate) const SMALL: Settings = started(64, true, 1024);
+
+    #[test]
+    fn an_unset_limit_keeps_the_higher_one_of_the_cluster() {
+        let (default, stored) = (Settings::default(), started(256, true, 4 << 20));
+        let unset = |settings: Settings, follows_memory_limit| pb::Limits {
+            follows_memory_limit,
+            follows_item_len_max: true,
+            ..settings.into()
+        };
+        assert_eq!(following(unset(default, true), stored), stored);
+        assert_eq!(following(unset(stored, true), started(8, true, 1024)), default);
+        assert_eq!(
+            following(unset(started(2, true, 1 << 20), false), stored),
+            started(2, true, 1 << 20)
+        );
+        assert_eq!(following(default.into(), stored), default);
+    }
 
     /// A leader that was started without `-m` must not make the cluster evict items.
     #[test]

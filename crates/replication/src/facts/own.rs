@@ -47,6 +47,7 @@ impl NodeFacts {
         pb::StatusReply {
             sessions: sessions.flatten().unwrap_or_default(),
             exposed_agents,
+            refused_flush: self.refused_flush(),
             digests,
             refused_commands,
             stops: Some(self.members.stops.report(view.id())),
@@ -92,9 +93,11 @@ impl NodeFacts {
             clients: clients.map(|ClientFigures { connections, gets, hits, sets }| {
                 pb::ClientFigures { connections, gets, hits, sets }
             }),
-            started_with: Some(self.options.settings.into()),
+            started_with: Some(self.own_limits()),
+            item_len_max: reader.settings().item_len_max,
+            database_sessions: stats.database_sessions.into(),
             reserves: self.options.reserves.clone().with_sessions(0).encode().into(),
-            session_percent: Some(self.options.reserves.session_percent().into()),
+            session_percent: self.own_session_percent().map(u32::from),
             state_version: STATE_VERSION.into(),
             part: reader.part().map(|engine::Part { whole, number, count }| pb::Part {
                 whole,
@@ -149,7 +152,9 @@ impl NodeFacts {
         each("digest", &format_args!("{digest:016x}"));
         each("digest_at", &index);
         each("has_moving_agent", &u8::from(own.has_moving_agent));
+        self.members.replica.reader.reserves().stats(each);
         if let Some(share) = self.members.replica.reader.share() {
+            each("map_id", &share.map.whole);
             each("key_share_ppm", &share.map.share_ppm(share.id));
         }
     }

@@ -42,6 +42,25 @@ pub struct SessionStatus {
     pub last_eviction_ms: Option<u64>,
     /// The last loss of many sessions, for 15 minutes.
     pub mass_loss: Option<SessionLoss>,
+    /// The sessions whose users have come back; absent until an upgrade from 0.5 is finished.
+    pub returned: Option<ReturnedSessions>,
+}
+
+/// The items that are safe from eviction, because they are used like the session of a user who has
+/// come back. Their keys need not look like those of sessions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReturnedSessions {
+    /// Items held.
+    pub count: u64,
+    /// Their bytes of item memory, as accounted.
+    pub bytes: u64,
+    /// The bytes up to which they are safe, which are half of the memory limit.
+    pub limit_bytes: u64,
+    /// Those that were evicted after they had been idle for two hours, or beyond `limit_bytes`.
+    pub evicted: u64,
+    /// The time of the last of those evictions.
+    pub last_eviction_ms: Option<u64>,
 }
 
 /// A loss of many sessions at once.
@@ -85,6 +104,13 @@ impl NodeFacts {
             last_flush_ms: ends.last_flush.map(|at| at.0),
             last_eviction_ms: ends.last_eviction.map(|at| at.0),
             mass_loss: ends.last_mass_loss.filter(|it| is_recent(it.at.0, now_ms)).map(loss),
+            returned: stats.returned.map(|it| ReturnedSessions {
+                count: it.items,
+                bytes: it.bytes,
+                limit_bytes: stats.memory_limit / 2,
+                evicted: it.evictions,
+                last_eviction_ms: (it.evictions != 0).then_some(it.last_eviction.0),
+            }),
         })
     }
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use consensus::raft::vitals::CURRENT;
-use engine::Settings;
 use transport::pb;
 use transport::peer::dial::tls_cause;
 use transport::peer::member::{Member, ReplicaId};
@@ -111,11 +110,6 @@ impl MemberStatus {
             )),
             (_, None) => None,
         }
-    }
-
-    /// The options with which the member was started, if it reports them.
-    pub(crate) fn started_with(&self) -> Option<Settings> {
-        self.reply()?.started_with.map(Settings::from)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use bytes::Bytes;
 use canary::Canary;
 use client::link::explanation::NodeAnswer;
 use client::read::barrier::Barrier;
@@ -20,11 +21,12 @@ use client::write::writer::Writer;
 use consensus::lead::Lead;
 use consensus::read::evictions::Evictions;
 use engine::{
-    Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Share, Unavailable,
+    Backend, Command, Ending, EngineStats, Full, Listing, Lookup, Part, Scope, Share, Unavailable,
     UnixMillis, Wanted,
 };
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
@@ -32,7 +34,7 @@ use transport::peer::member::peers_of;
 use crate::facts::NodeFacts;
 use crate::facts::Options;
 use crate::members::Members;
-use crate::service::cluster::explain::ask_members;
+use crate::service::cluster::explain::{ask_members, ask_members_for_endings};
 
 /// The replicated cache for client connections; each has a clone.
 pub struct Client {
@@ -51,6 +53,8 @@ pub(super) struct Parts {
     pub(super) facts: Arc<NodeFacts>,
     pub(super) writer: Arc<Writer>,
     evictions: Evictions,
+    /// That of the raft thread, which owns the connections to peers.
+    runtime: Handle,
 }
 
 impl Client {
@@ -62,10 +66,13 @@ impl Client {
             reader: replica.reader.clone(),
             timing: replica.timing,
         };
+        let client_options = options.of_clients.as_slice().into();
+        let facts = Arc::new(NodeFacts::new(Arc::clone(members), options));
         let parts = Arc::new(Parts {
             barrier: Arc::default(),
-            lead: Lead::new(Arc::clone(replica), options.of_clients.as_slice().into()),
-            facts: Arc::new(NodeFacts::new(Arc::clone(members), options)),
+            lead: Lead::new(Arc::clone(replica), client_options, Arc::clone(&facts) as _),
+            facts,
+            runtime: Handle::current(),
             writer: Arc::new(writer),
             evictions: Evictions::default(),
         });
@@ -165,6 +172,10 @@ impl Target for Parts {
         ask_members(&self.facts, self, key).boxed()
     }
 
+    fn endings(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Ending>, Unavailable>> {
+        ask_members_for_endings(&self.facts, self, keys).boxed()
+    }
+
     fn outage(&self) -> Option<Unavailable> {
         self.writer.contact.lacks_quorum(&self.writer.timing).then_some(Unavailable::NoQuorum)
     }
@@ -261,7 +272,17 @@ impl Backend for Client {
     }
 
     fn memory_limit_max(&self) -> u64 {
-        self.parts.facts.options.settings.memory_limit
+        self.parts.facts.own_limits().memory_limit
+    }
+
+    fn item_len_max(&self) -> Option<u64> {
+        Some(self.parts.lead.replica.reader.settings().item_len_max)
+    }
+
+    async fn endings(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Ending>, Unavailable> {
+        let router = Arc::clone(self.writes.router());
+        let asked = self.parts.runtime.spawn(async move { router.endings(keys).await }.boxed());
+        asked.await.unwrap_or(Err(Unavailable::Draining))
     }
 
     fn list(&self, scope: Scope) -> Listing {

@@ -11,7 +11,7 @@ use transport::peer::member::Member;
 use transport::peer::tls::PeerTls;
 use transport::timing::Timing;
 
-use crate::facts::Options;
+use crate::facts::{Options, Unset};
 use crate::members::VoterRules;
 use crate::recover::image::RecoveryImage;
 
@@ -67,6 +67,10 @@ pub struct NodeConfig {
     pub settings: Settings,
     /// This node's reserves. The cluster uses each reserve of any voter, with its largest size.
     pub reserves: engine::Reserves,
+    /// The parts of `settings` and `reserves` that are only defaults.
+    pub unset: Unset,
+    /// Whether this node, while it leads, admits a flush that logs many users out.
+    pub allows_flush: bool,
     /// Whether this node serves no client while its cluster has neither items nor a map of the keys.
     pub waits_for_map: bool,
     /// The options that change what clients see, in words, on which the clusters of a map must agree.
@@ -84,7 +88,7 @@ pub struct NodeConfig {
     pub world: World,
 }
 
-/// The sizes at which the log is purged, in bytes.
+/// When the log is purged. Sizes are in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogLimits {
     /// The limit of the log in memory. While a member lags, the log may grow to a tenth of the
@@ -93,12 +97,17 @@ pub struct LogLimits {
     /// The log on disk grows by this much between two snapshots, or by half of the last snapshot if
     /// that is more: each snapshot writes all items, and each restart applies the log after it.
     pub snapshot_every: u64,
+    /// The period at which the log on disk is replaced by a snapshot, however little it has grown.
+    pub erase_every: Duration,
 }
 
 impl Default for LogLimits {
     fn default() -> Self {
         // A log as long as a segment can span three, and the spare one would then fill a small disk.
-        Self { memory_len_max: 9 * 1024 * 1024, snapshot_every: wal::SEGMENT_LEN_DEFAULT / 2 }
+        let snapshot_every = wal::SEGMENT_LEN_DEFAULT / 2;
+        // A deleted item leaves the disk within a day, even if two attempts miss it.
+        let erase_every = Duration::from_secs(8 * 3600);
+        Self { memory_len_max: 9 * 1024 * 1024, snapshot_every, erase_every }
     }
 }
 
@@ -118,6 +127,8 @@ impl NodeConfig {
         Options {
             settings: self.settings,
             reserves: self.reserves.clone(),
+            unset: self.unset,
+            allows_flush: self.allows_flush,
             named: self.join.len(),
             founders: self.bootstrap_expect.unwrap_or_default(),
             waits_for_map: self.waits_for_map,
@@ -162,6 +173,8 @@ impl NodeConfig {
             loading: Loading::default(),
             settings: Settings::default(),
             reserves: engine::Reserves::default(),
+            unset: Unset::default(),
+            allows_flush: false,
             waits_for_map: false,
             client_options: Vec::new(),
             version: "test".to_owned(),

@@ -22,20 +22,16 @@ use crate::node::life::NodeState;
 use crate::node::outlook::Outlook;
 
 impl Node {
-    /// Marks this node as stopping, if the other voters prove that they can take over. Unless the
-    /// check `is_strict`, a cluster with disks only gets a warning, which is returned. Cancel safe.
+    /// Marks this node as stopping, if the other voters prove that they can take over. Cancel safe.
     ///
     /// # Errors
     ///
     /// [`MemberError::Refused`], also if there is no proof in time.
-    pub fn ask_to_stop(
-        &self,
-        is_strict: bool,
-    ) -> BoxFuture<'_, Result<Option<String>, MemberError>> {
+    pub fn ask_to_stop(&self) -> BoxFuture<'_, Result<(), MemberError>> {
         Box::pin(async move {
             let members = &self.members;
             if members.stops.is_stopping() {
-                return Ok(None);
+                return Ok(());
             }
             let id = members.identity().id;
             members.stops.note_request();
@@ -44,7 +40,7 @@ impl Node {
             let facts = Arc::clone(self.facts());
             let check = async move {
                 facts.ask_self();
-                if is_strict && has_last_copy(&facts.members) {
+                if has_last_copy(&facts.members) {
                     return Err(last_copy());
                 }
                 facts.members.check_stop(id, going).await
@@ -54,12 +50,9 @@ impl Node {
             let checked = timeout(limit, self.on_raft_thread(check.boxed())).await.ok().flatten();
             // A proof from before a pause of this process is out of date.
             let checked = checked.filter(|_| begun.elapsed() < limit);
-            let warning = match checked.unwrap_or_else(|| Err(undecided())) {
-                Err(error) if is_strict || !members.are_on_disk() => return Err(error),
-                checked => checked.err().map(|error| error.to_string()),
-            };
+            checked.unwrap_or_else(|| Err(undecided()))?;
             self.announce_stop();
-            Ok(warning)
+            Ok(())
         })
     }
 

@@ -33,7 +33,7 @@ impl Node {
             let replica = &self.members.replica;
             let surplus = || Some(replica.peers.get(replica.view().leader()?).said?.surplus);
             let is_surplus = || surplus() == Some(self.members.identity().id);
-            while !is_surplus() || self.ask_to_stop(true).await.is_err() {
+            while !is_surplus() || self.ask_to_stop().await.is_err() {
                 sleep(LOOK_EVERY).await;
             }
         })

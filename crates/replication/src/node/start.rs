@@ -284,7 +284,10 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
         }
         Some(disk) => {
             let snapshots = Arc::clone(&disk.snapshots);
-            tasks.spawn(trim_disk_log(replica(), snapshots, limits.snapshot_every).boxed());
+            tasks.spawn(
+                trim_disk_log(replica(), snapshots, limits.snapshot_every, limits.erase_every)
+                    .boxed(),
+            );
         }
     }
     tasks.spawn(replace_dead_leader(replica()).boxed());

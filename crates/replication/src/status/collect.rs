@@ -12,7 +12,7 @@ use crate::members::Members;
 use crate::members::fitness::Fitness;
 use crate::members::heard::{Heard, MemberStatus, sort_by_name};
 use crate::status::options::differences;
-use crate::status::reserves::{eviction_advice, eviction_note};
+use crate::status::sessions::refused_flush_note;
 use crate::status::verdict::{Here, Severity, names, verdict};
 use crate::status::{
     ClientFigures, ClusterStatus, Downtime, NodeStatus, ReplicaStatus, Reporter, SessionStatus,
@@ -56,15 +56,13 @@ impl Reporter<'_> {
         notes.extend(differences(self.0.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
         let replica = &self.0.members.replica;
-        let (reader, now) = (&replica.reader, replica.clock.now());
         let (of_leader, own) = (SessionStatus::of_leader(&answers), self.0.own_sessions());
         // A leader that has loaded a snapshot since a loss does not know of it.
         notes.extend(of_leader.iter().chain(&own).find_map(SessionStatus::note));
         let sessions = of_leader.or(own);
         let reserves = self.reserve_statuses();
-        let has_lost = sessions.as_ref().is_some_and(SessionStatus::has_recent_eviction);
-        let advice = eviction_advice(!reserves.is_empty(), has_lost);
-        notes.extend(eviction_note(reader.stats().unreserved_evictions, now, advice));
+        notes.extend(sessions.as_ref().and_then(SessionStatus::eviction_note));
+        notes.extend(refused_flush_note(&answers));
         // Until a replica has caught up, its state version may be older than that of its cluster.
         notes.extend(
             self.0.upgrade_step().filter(|_| self.0.readiness.has_begun()).map(upgrade_note),
@@ -217,8 +215,9 @@ fn upgrade_note(step: UpgradeStep) -> String {
     let agents =
         if matches!(step, UpgradeStep::Finish(_)) { " once all agents are upgraded" } else { "" };
     format!(
-        "The upgrade is not finished: {step}{agents}. Until then, commands that only the new \
-         version has are refused. Once it is finished, no node can go back to the old version."
+        "The upgrade is not finished: {step}{agents}. Until then, the features of the new \
+         version are off, such as its protection of sessions from eviction. Once it is finished, \
+         no node can go back to the old version."
     )
 }
 

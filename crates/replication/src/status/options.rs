@@ -11,7 +11,9 @@ use crate::members::heard::MemberStatus;
 /// `now`.
 pub(super) fn differences(now: Settings, members: &[MemberStatus]) -> Vec<String> {
     let line = |(option, spell): (&str, FormatOption)| {
-        difference(option, &spell(&now), members, |voter| Some(spell(&voter.started_with()?)))
+        // A node without the option counts with the default, for which its machine may be sized.
+        let given = |voter: &MemberStatus| Some(spell(&voter.limits(Settings::default())?));
+        difference(option, &spell(&now), members, given)
     };
     OPTIONS.into_iter().filter_map(line).collect()
 }

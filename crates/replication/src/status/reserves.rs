@@ -1,9 +1,8 @@
 //! The reserves, and the reasons why they may not protect sessions.
 
-use engine::{Evictions, ReserveStats, Reserves, STATE_VERSION_BASE, UnixMillis};
+use engine::{ReserveStats, Reserves, STATE_VERSION_BASE};
 use serde::{Deserialize, Serialize};
 
-use crate::facts::sessions::is_recent;
 use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
 use crate::status::options::difference;
@@ -70,35 +69,6 @@ impl Reporter<'_> {
     }
 }
 
-/// For the operator: whether items in use have lately been evicted outside all reserves.
-pub(super) fn eviction_note(evictions: Evictions, now: UnixMillis, advice: &str) -> Option<String> {
-    let Evictions { in_use, last_in_use_at, .. } = evictions;
-    let ago_s = now.0.saturating_sub(last_in_use_at.0) / 1000;
-    (in_use != 0 && is_recent(last_in_use_at.0, now.0)).then(|| {
-        format!(
-            "Items in use are evicted outside any reserve: {in_use} so far, the last {ago_s} s ago. \
-             {advice}"
-        )
-    })
-}
-
-pub(super) fn eviction_advice(has_reserve: bool, has_evicted_sessions: bool) -> &'static str {
-    match (has_reserve, has_evicted_sessions) {
-        (false, _) => {
-            "If they are sessions, users are logged out. Protect them with --session-reserve or \
-             --reserve on every node, as raftcached gen STORE prints, or raise -m."
-        }
-        (true, true) => {
-            "Sessions are evicted too. Raise -m or their reserve, or give their prefix to \
-             --reserve if no reserve counts them."
-        }
-        (true, false) => {
-            "No known session is evicted. If a reserve counts all your sessions, only the cache \
-             turns over; otherwise give their prefix to --reserve."
-        }
-    }
-}
-
 fn spell_sessions(percent: u8) -> String {
     format!("--session-reserve {percent}%")
 }
@@ -107,19 +77,4 @@ fn spell(reserves: &Reserves) -> String {
     let each = reserves.iter().map(|(prefix, bytes)| format!("{}={bytes}", prefix_text(prefix)));
     let list = each.collect::<Vec<_>>().join(",");
     if list.is_empty() { "no --reserve".to_owned() } else { format!("--reserve {list}") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_recent_evictions_of_items_in_use_are_noted() {
-        let note = |in_use, ago_s: u64| {
-            let evictions = Evictions { in_use, unused: 9, last_in_use_at: UnixMillis(5) };
-            eviction_note(evictions, UnixMillis(5 + ago_s * 1000), "")
-        };
-        assert!(note(3, 899).unwrap().contains("3 so far, the last 899 s ago"));
-        assert_eq!([note(0, 1), note(3, 900)], [None, None]);
-    }
 }

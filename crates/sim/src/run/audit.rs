@@ -132,7 +132,7 @@ impl Run {
         )
     }
 
-    /// Has up to three operators run `drain --strict-quorum-check`, at once or in turn. The nodes
+    /// Has up to three operators run `drain`, at once or in turn. The nodes
     /// whose drains are allowed then stop together, as after a `--drain-delay`.
     fn check_drains(&mut self, serving: Vec<HostId>) -> Result<(), String> {
         let mut hosts = self.running();
@@ -142,7 +142,7 @@ impl Run {
         for (host, _) in hosts.into_iter().zip(0..self.draw.between(1, 3)) {
             // The last voter may end, but nothing serves then.
             let drain = |node: replication::Node| async move {
-                1 < node.view().voters.len() && node.ask_to_stop(true).await.is_ok()
+                1 < node.view().voters.len() && node.ask_to_stop().await.is_ok()
             };
             asked.push((host, self.site().cluster.hosts.get(host).and_then(|it| it.ask(drain))));
             (0..self.draw.pick(&[0, 0, 2, 200]).unwrap_or(0)).try_for_each(|_| self.step(true))?;

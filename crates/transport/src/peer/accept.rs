@@ -343,7 +343,9 @@ async fn handshake(
     }
     let mut stream = match tls {
         None => PeerStream::plain(stream),
-        Some(tls) => PeerStream::tls(TlsAcceptor::from(tls.server()).accept(stream).await?),
+        Some(tls) => {
+            PeerStream::admitted(TlsAcceptor::from(tls.server()).accept(stream).await?, tls)
+        }
     };
     stream.peek().await?;
     if !is_agent {

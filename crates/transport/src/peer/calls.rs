@@ -168,9 +168,12 @@ impl Channels {
     }
 
     /// Asks a replica what has happened to `key`. The replica may wait for a barrier first.
-    pub async fn explain(&self, replica: &Peer, key: &[u8]) -> Result<pb::ExplainReply, Status> {
+    pub async fn explain(
+        &self,
+        replica: &Peer,
+        request: pb::ExplainRequest,
+    ) -> Result<pb::ExplainReply, Status> {
         let channel = self.channel_to(&replica.member, Traffic::Forward)?;
-        let request = pb::ExplainRequest { key: key.to_vec().into() };
         let asked = pb::EXPLAIN.ask(channel, self.identity.envelope(replica.id).wrap(request));
         self.within(self.timing.budget + self.timing.call(), asked).await
     }

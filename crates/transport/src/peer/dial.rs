@@ -71,7 +71,7 @@ impl Dial {
         let nobody = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let connected = TlsConnector::from(tls.client()).connect(nobody, stream).await;
         let stream = connected.inspect_err(|error| self.log_failure(error))?;
-        let stream = PeerStream::tls(stream);
+        let stream = PeerStream::admitted(stream, tls);
         if let (Some(wanted), Caller::Certified(found)) = (&self.name, stream.caller())
             && found != *wanted
         {

@@ -18,12 +18,12 @@ impl std::fmt::Display for pb::Slowness {
 
 impl From<Settings> for pb::Limits {
     fn from(Settings { memory_limit, evict, item_len_max }: Settings) -> Self {
-        Self { memory_limit, evict, item_len_max }
+        Self { memory_limit, evict, item_len_max, ..Self::default() }
     }
 }
 
 impl From<pb::Limits> for Settings {
-    fn from(pb::Limits { memory_limit, evict, item_len_max }: pb::Limits) -> Self {
+    fn from(pb::Limits { memory_limit, evict, item_len_max, .. }: pb::Limits) -> Self {
         Self { memory_limit, evict, item_len_max }
     }
 }

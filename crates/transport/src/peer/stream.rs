@@ -15,7 +15,7 @@ use tonic::transport::server::Connected;
 
 use crate::env::throttle::{Throttle, Throttled};
 use crate::env::world::{Duplex, Wire};
-use crate::peer::tls::{agent_name, node_name};
+use crate::peer::tls::{Admission, PeerTls, agent_name, node_name};
 
 /// A connection to or from a peer.
 pub struct PeerStream {
@@ -24,6 +24,8 @@ pub struct PeerStream {
     /// The first byte, if it has been peeked and not yet read.
     first: Option<u8>,
     _permit: Option<OwnedSemaphorePermit>,
+    /// `None` without TLS.
+    admission: Option<Arc<Admission>>,
 }
 
 enum Io {
@@ -91,7 +93,13 @@ impl Caller {
 
 impl PeerStream {
     pub(crate) fn plain(wire: Wire) -> Self {
-        Self { io: Io::Plain(wire), caller: Caller::Anybody, first: None, _permit: None }
+        Self {
+            io: Io::Plain(wire),
+            caller: Caller::Anybody,
+            first: None,
+            _permit: None,
+            admission: None,
+        }
     }
 
     /// Wraps a connection after its handshake. The certificate determines the caller.
@@ -105,7 +113,14 @@ impl PeerStream {
             // node.
             Caller::Certified(certificate.and_then(node_name).unwrap_or_default())
         };
-        Self { io: Io::Tls(Box::new(stream)), caller, first: None, _permit: None }
+        Self { io: Io::Tls(Box::new(stream)), caller, first: None, _permit: None, admission: None }
+    }
+
+    /// As [`PeerStream::tls`]. Reads fail once `tls` no longer trusts the peer.
+    pub(crate) fn admitted(stream: impl Into<TlsStream<Wire>>, tls: &PeerTls) -> Self {
+        let stream = stream.into();
+        let admission = tls.open.add(stream.get_ref().1.peer_certificates().unwrap_or_default());
+        Self { admission: Some(admission), ..Self::tls(stream) }
     }
 
     /// Marks the connection as opened by an agent.
@@ -169,6 +184,7 @@ impl AsyncRead for PeerStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.admission.iter().try_for_each(|admission| admission.check(context))?;
         if 0 < buffer.remaining()
             && let Some(first) = self.first.take()
         {

@@ -11,12 +11,15 @@
 //!     └──every 2 s and when told, if they have changed and fit together
 //! ```
 //!
+//! A reload closes the connections whose peer the new files would not have admitted (`open`).
+//!
 //! Sessions are not resumed: a resumed one would be trusted by a certificate that was checked long
 //! ago, perhaps by a CA that has been replaced since.
 
 mod authority;
 mod certificate;
 mod files;
+mod open;
 mod reload;
 mod secret;
 mod trust;
@@ -37,12 +40,14 @@ pub use authority::{Authority, IssueError, Issued, Owner};
 pub(crate) use certificate::{agent_name, node_name};
 pub use certificate::{agent_uri, reason};
 pub use files::{BadFile, PeerTlsFiles, SecretText, TlsError, TlsFile};
+pub(crate) use open::Admission;
 pub use reload::{poll_files, reload_on_change};
 pub use secret::Secrets;
 pub use trust::expiry;
 
 use crate::pb;
 use files::FileBytes;
+use open::OpenConnections;
 use verifier::NodeVerifier;
 
 /// A node's certificate and key, and the CA that its peers' certificates must come from.
@@ -55,6 +60,7 @@ pub struct PeerTls {
     current: Mutex<Arc<Material>>,
     /// Serializes reloads, so that the files read last are the ones in use.
     reading: Mutex<()>,
+    pub(crate) open: OpenConnections,
 }
 
 /// The TLS configuration of new connections.
@@ -63,6 +69,7 @@ struct Material {
     /// Contents of the files, to notice that they have changed.
     bytes: FileBytes,
     trust: pb::Trust,
+    verifier: Arc<NodeVerifier>,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
 }
@@ -79,7 +86,8 @@ impl PeerTls {
         let material = Material::new(bytes, &files, name, UnixTime::now())?;
         files.warn_if_exposed();
         let current = Mutex::new(Arc::new(material));
-        Ok(Self { files, name: name.map(str::to_owned), current, reading: Mutex::default() })
+        let (reading, open) = Default::default();
+        Ok(Self { files, name: name.map(str::to_owned), current, reading, open })
     }
 
     /// The paths of the certificate, the key and the CA.
@@ -102,12 +110,33 @@ impl PeerTls {
         Arc::clone(&self.current.lock().client)
     }
 
-    /// Reloads the files for new connections, and returns whether they have changed. Blocks.
+    /// Reloads the files, closes the connections of peers whose CA or secret is gone, and returns
+    /// whether the files have changed. Blocks.
     ///
     /// # Errors
     ///
     /// As [`PeerTls::load`]; the previous certificates stay in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
+        let has_changed = self.read_again()?;
+        self.close_distrusted();
+        Ok(has_changed)
+    }
+
+    /// As [`PeerTls::reload`], but only files that have not changed since the last call close
+    /// connections, because a file that is half written lacks CAs.
+    fn poll(&self) -> Result<(), TlsError> {
+        if !self.read_again()? {
+            self.close_distrusted();
+        }
+        Ok(())
+    }
+
+    fn close_distrusted(&self) {
+        let verifier = Arc::clone(&self.current.lock().verifier);
+        self.open.close_distrusted(&verifier);
+    }
+
+    fn read_again(&self) -> Result<bool, TlsError> {
         let _reading = self.reading.lock();
         let bytes = self.files.read()?;
         if bytes == self.current.lock().bytes {
@@ -159,9 +188,9 @@ impl Material {
             }));
         }
         let trust = trust::describe(&roots, (own, intermediates), &provider, now);
-        let (server, client) =
-            configs(verifier, key, provider).map_err(|error| wrong(BadFile::unusable(&error)))?;
-        Ok(Self { bytes, trust, server, client })
+        let (server, client) = configs(Arc::clone(&verifier), key, provider)
+            .map_err(|error| wrong(BadFile::unusable(&error)))?;
+        Ok(Self { bytes, trust, verifier, server, client })
     }
 }
 

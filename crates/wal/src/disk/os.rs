@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use rustix::fs::{AtFlags, FallocateFlags, FlockOperation, Mode, OFlags};
+use rustix::fs::{AtFlags, FallocateFlags, FlockOperation, IFlags, Mode, OFlags};
 use rustix::io::Errno;
 
 use super::{Disk, File, SyncTimes, create_dir};
@@ -42,6 +42,9 @@ impl OsDisk {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let fd = rustix::fs::open(dir, flags, Mode::empty()).map_err(|e| io("open")(e.into()))?;
         refuse_symlinks(dir).map_err(io("list"))??;
+        if let Err(error) = write_in_place(&fd) {
+            tracing::warn!(%error, "{shown}: cannot turn copy-on-write off: a full disk stops this node");
+        }
 
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let lock = rustix::fs::openat(&fd, LOCK, flags, Mode::RUSR | Mode::WUSR)
@@ -136,6 +139,15 @@ impl File for fs::File {
     }
 }
 
+/// Turns copy-on-write off for the files that are created in `dir` on Btrfs, as `chattr +C` does.
+/// Otherwise a write into reserved space needs new space, and fails when the disk is full.
+fn write_in_place(dir: &OwnedFd) -> io::Result<()> {
+    if rustix::fs::fstatfs(dir)?.f_type == BTRFS_MAGIC {
+        rustix::fs::ioctl_setflags(dir, rustix::fs::ioctl_getflags(dir)? | IFlags::NOCOW)?;
+    }
+    Ok(())
+}
+
 fn reserve(file: &fs::File, len: u64) -> io::Result<()> {
     if len == 0 {
         return Ok(());
@@ -177,5 +189,6 @@ fn write_pid(lock: &mut fs::File) -> io::Result<()> {
     lock.write_all(format!("{}\n", std::process::id()).as_bytes())
 }
 
+const BTRFS_MAGIC: rustix::fs::FsWord = 0x9123_683e;
 const LOCK: &str = "lock";
 const PID_LEN_MAX: u64 = 16;

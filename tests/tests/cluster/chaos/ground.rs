@@ -313,7 +313,8 @@ impl<'a> Ground<'a> {
     }
 
     fn options(&self, node: usize) -> String {
-        let join = format!("{} {}", self.fleet.join(self.shape.nodes()), self.redis(node));
+        let join =
+            format!("{} --allow-flush {}", self.fleet.join(self.shape.nodes()), self.redis(node));
         let dir = self.data_dir(node);
         match self.shape {
             Shape::Memory | Shape::FiveInMemory => format!("{join} --disable-evictions"),

@@ -38,7 +38,12 @@ impl Deployment {
         // The LRU maintainer references items now and then, and memcached does not pad the result
         // of arithmetic on a referenced item. See also `Command::first`.
         let memcached = StockMemcached::start_with(1, "-m 256 -o no_lru_maintainer")?;
-        let start = || Fleet::new(3).and_then(|fleet| fleet.form(3).map(|()| fleet));
+        let start = || {
+            let fleet = Fleet::new(3)?;
+            let options = format!("{} --allow-flush", fleet.join(3));
+            (0..3).try_for_each(|node| fleet.start(node, &options))?;
+            fleet.wait_members(&fleet.all(), Duration::from_secs(30)).map(|()| fleet)
+        };
         let (first, second) = (start()?, (shape == Shape::Sharded).then(start).transpose()?);
         if let Some(second) = &second {
             let (peers, admin) = (second.peers(3), first.admin_port(0));

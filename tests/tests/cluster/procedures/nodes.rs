@@ -46,7 +46,6 @@ pub(super) fn crash_and_repair(
 pub(super) fn restart_all(operator: &Operator<'_>) -> Result<()> {
     let page = Manual::read("docs/nodes.md")?;
     page.check_says("only if `status` says `OK`")?;
-    page.check_says("--strict-quorum-check")?;
     operator.begin()?;
     for node in VOTERS {
         operator.restart(node)?;

@@ -25,7 +25,10 @@ fn replies_are_those_of_redis() -> Result<()> {
     let ports = [free_port()?, free_port()?, free_port()?, free_port()?];
     let [.., agent_port] = ports;
     for (node, port) in first.all().into_iter().zip(ports) {
-        first.start(node, &format!("{} --redis-listen 127.0.0.1:{port}", first.join(3)))?;
+        first.start(
+            node,
+            &format!("{} --allow-flush --redis-listen 127.0.0.1:{port}", first.join(3)),
+        )?;
     }
     first.wait_members(&first.all(), Duration::from_secs(30))?;
     let options = format!("--redis-listen 127.0.0.1:{agent_port}");
@@ -41,7 +44,9 @@ fn replies_are_those_of_redis() -> Result<()> {
     let (batch_count, mut command_count) = (count("BATCHES", 3000, 400), 0);
     for batch in 0..batch_count {
         if batch == batch_count / 2 {
-            second.form(3)?;
+            let options = format!("{} --allow-flush", second.join(3));
+            (0..3).try_for_each(|node| second.start(node, &options))?;
+            second.wait_members(&second.all(), Duration::from_secs(30))?;
             let (peers, admin) = (second.peers(3), first.admin_port(0));
             first
                 .run(&format!("grow --cluster {peers} --admin 127.0.0.1:{admin}"))?

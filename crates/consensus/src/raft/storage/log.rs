@@ -258,6 +258,11 @@ impl ReplicaLog {
         }
     }
 
+    /// As [`Wal::end_segment`].
+    pub fn end_segment(&self) {
+        self.wal().into_iter().for_each(Wal::end_segment);
+    }
+
     /// Makes everything durable and closes the files; nothing may be appended afterwards.
     ///
     /// # Errors

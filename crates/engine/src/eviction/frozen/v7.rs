@@ -320,7 +320,7 @@ impl ClassView {
     /// The segment and the age of the class's next victim. An item placed at `now` is spared.
     /// `is_writer` tells whether the room is for an item of this class.
     fn victim(&self, now: LogPosition, is_writer: bool) -> Option<(Segment, u64)> {
-        let [probation, protected, used, _] = self.queues;
+        let [probation, protected, used, ..] = self.queues;
         let is_within = |queue: QueueView, percent| queue.bytes * 100 <= self.bytes() * percent;
         let is_few = |queue| is_within(queue, FEW_PERCENT);
         let is_flooded = protected.bytes + used.bytes < probation.bytes;

@@ -1,7 +1,8 @@
 //! The two promises of eviction, as properties of random workloads.
 //!
 //! Method: a seed gives phases of jobs and users with several sizes, at speeds from a trickle to a
-//! flood. An observer that sees only the commands and the evicted keys judges each eviction.
+//! flood. An observer that sees only the commands and the evicted keys judges each eviction. The
+//! promises leave returned items out, so it also asks which items those are.
 //!
 //! `SEEDS=<n>` runs more seeds.
 
@@ -15,9 +16,10 @@ use crate::eviction::Class;
 fn the_promises_hold() {
     let seeds = std::env::var("SEEDS").map_or(40, |it| it.parse().expect("SEEDS is a number"));
     let mut judged = [0; 2];
-    for seed in 0..seeds {
-        let findings = run(STATE_VERSION, seed);
-        assert_eq!(findings.broken, [0, 0], "seed {seed}");
+    for (version, seed) in (0..seeds).flat_map(|it| [(STATE_VERSION_BASE, it), (STATE_VERSION, it)])
+    {
+        let findings = run(version, seed);
+        assert_eq!(findings.broken, [0, 0], "version {version}, seed {seed}");
         judged = [0, 1].map(|promise| judged[promise] + findings.judged[promise]);
     }
     assert!(judged.iter().all(|count| 1000 < *count), "too few cases: {judged:?}");
@@ -101,6 +103,8 @@ struct Observer {
     evicted: Receiver<Vec<u8>>,
     items: BTreeMap<Vec<u8>, Seen>,
     classes: BTreeMap<Class, Sums>,
+    /// The keys of the returned items, which are in no class, by `Seen::at`.
+    returned: BTreeMap<u64, Vec<u8>>,
     new_bytes: u64,
     second: u64,
     /// The times of the first eviction since a pause, and of the last one.
@@ -115,9 +119,20 @@ impl Observer {
         let (sender, evicted) = channel();
         let send = move |item: &Item, _, _| sender.send(item.key().to_vec()).unwrap();
         cache.state.reader().on_eviction(Box::new(send));
-        let (items, classes, findings) = Default::default();
+        let (items, classes, returned, findings) = Default::default();
         let (new_bytes, second, evicting, given) = (0, cache.now.0 / 1000, None, 0);
-        Self { cache, evicted, items, classes, new_bytes, second, evicting, given, findings }
+        Self {
+            cache,
+            evicted,
+            items,
+            classes,
+            returned,
+            new_bytes,
+            second,
+            evicting,
+            given,
+            findings,
+        }
     }
 
     /// An age is the bytes of new items, and 4 bytes for each command.
@@ -133,10 +148,14 @@ impl Observer {
         let store = Store { key: &key, value: &vec![0; len], ..Store::default() };
         let at = self.clock();
         assert!(matches!(self.cache.run(Command::Store(store)), Outcome::Stored(_)));
+        self.follow_lapses();
         let old = self.items.get(&key).copied();
         let replaced = old.filter(|old| old.class == class).map_or(0, |old| old.bytes);
+        let is_outside = old.is_some_and(|old| self.returned.contains_key(&old.at));
+        let sizes =
+            if is_outside { (bytes.saturating_sub(replaced), 0) } else { (bytes, replaced) };
         while let Ok(victim) = self.evicted.try_recv() {
-            self.judge(self.items[&victim], class, (bytes, replaced), old);
+            self.judge(self.items[&victim], class, sizes, old);
             self.forget(&victim);
         }
         self.forget(&key);
@@ -150,7 +169,9 @@ impl Observer {
         assert_eq!(self.cache.state.reader().get(key, self.cache.now).is_some(), self.has(key));
         let at = self.clock();
         self.cache.report();
+        let is_renewed = at != self.clock() || !self.is_returned(key);
         match self.forget(key) {
+            Some(seen) if !is_renewed => self.note(key.to_vec(), seen),
             Some(seen) if seen.used == Use::Unread => {
                 self.note(key.to_vec(), Seen { used: Use::Read, ..seen });
             }
@@ -189,8 +210,11 @@ impl Observer {
 
         let reserved = self.cache.state.reader().reserves().bytes_of(writer.group, LIMIT);
         let group = self.classes.iter().filter(|(class, _)| class.group == writer.group);
-        let in_group =
-            group.map(|(_, sums)| sums.bytes).sum::<u64>() - old.map_or(0, |it| it.bytes);
+        let returned =
+            self.returned.values().take_while(|_| reserved != 0).map(|key| self.items[key]);
+        let returned = returned.filter(|it| it.class.group == writer.group);
+        let in_group = group.map(|(_, sums)| sums.bytes).chain(returned.map(|it| it.bytes));
+        let in_group = in_group.sum::<u64>().saturating_sub(old.map_or(0, |it| it.bytes));
         let own = self.classes.entry(writer).or_default();
         let is_owed = own.bytes == replaced
             || own.bytes - replaced + bytes <= own.owned.max(MIB)
@@ -213,7 +237,21 @@ impl Observer {
         }
     }
 
+    fn is_returned(&self, key: &[u8]) -> bool {
+        self.cache.state.reader().history(key, self.cache.now).unwrap().is_returned
+    }
+
+    /// Puts the items that are no longer returned back into their classes.
+    fn follow_lapses(&mut self) {
+        while let Some(key) = self.returned.values().next().filter(|it| !self.is_returned(it)) {
+            let key = key.clone();
+            let seen = self.forget(&key).unwrap();
+            self.note(key, seen);
+        }
+    }
+
     fn pass_time(&mut self) {
+        self.follow_lapses();
         while self.second < self.cache.now.0 / 1000 {
             self.second += 1;
             self.given = self.given.saturating_sub(MIB);
@@ -226,6 +264,11 @@ impl Observer {
     }
 
     fn note(&mut self, key: Vec<u8>, seen: Seen) {
+        if self.is_returned(&key) {
+            self.returned.insert(seen.at, key.clone());
+            self.items.insert(key, seen);
+            return;
+        }
         let sums = self.classes.entry(seen.class).or_default();
         sums.bytes += seen.bytes;
         sums.owned = sums.owned.max(sums.bytes);
@@ -239,6 +282,10 @@ impl Observer {
 
     fn forget(&mut self, key: &[u8]) -> Option<Seen> {
         let seen = self.items.remove(key)?;
+        if self.returned.get(&seen.at).is_some_and(|it| it == key) {
+            self.returned.remove(&seen.at);
+            return Some(seen);
+        }
         let sums = self.classes.get_mut(&seen.class).unwrap();
         sums.bytes -= seen.bytes;
         match seen.used {

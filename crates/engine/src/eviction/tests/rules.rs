@@ -2,7 +2,7 @@
 
 use super::*;
 
-const SMALL: Kind = SESSIONS[0];
+const SMALL: Kind = Kind("small", 300);
 const LARGE: Kind = Kind("large:", 20_000);
 
 #[test]
@@ -41,8 +41,9 @@ fn items_in_use_take_at_once_only_from_a_class_that_discards_unread_items() {
         cache.fill(SMALL, 10, 2);
         cache.fill(PAGES, volume, 0);
         cache.run(Command::LimitMemory { memory_limit: cache.state.stats().bytes });
-        cache.fill(SMALL, 30, 2);
-        assert_eq!(cache.lost(SMALL, 30) == 0, is_taken, "{volume} %");
+        let later = Kind("later", SMALL.1);
+        cache.fill(later, 20, 2);
+        assert_eq!(cache.lost(SMALL, 10) + cache.lost(later, 20) == 0, is_taken, "{volume} %");
     }
 }
 

@@ -48,6 +48,11 @@ fn a_flush_and_evictions_are_mass_losses_which_no_snapshot_repeats() {
     let shrink = Command::LimitMemory { memory_limit: 0 };
     for (command, cause) in [(FLUSH, Cause::Flushed), (shrink, Cause::Evicted)] {
         let ((mut leader, sessions), mut follower) = (Cluster::with_sessions(300), Cluster::new());
+        // Only users who have come back count as logged out by an eviction.
+        leader.each(&sessions, |key| {
+            Command::Store(Store { key, value: &[0; 99], ..Store::default() })
+        });
+        leader.each(&sessions, |key| Command::Protect { key, placed_at: LogPosition(0) });
         leader.batch(&[command]);
         let at = Some(leader.0.now());
         follower.install_state_of(&leader);

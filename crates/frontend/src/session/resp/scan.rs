@@ -126,14 +126,16 @@ impl<B: Backend> Session<B> {
 
     pub(super) fn flush_database(&mut self, reply: RespReply) -> Result<(), Halt> {
         self.in_order()?;
-        let is_allowed = !self.context.shared.options.flush_all_refused;
-        let flush = Command::FlushDatabase(self.database);
-        let is_done = is_allowed && !self.outcome_of(&flush)?.refuses_flush();
-        self.context.counters.cmd_flush.add(1);
-        if is_done {
-            reply.status(b"OK", self.output.bytes());
+        let refusal = if self.context.shared.options.flush_all_refused {
+            Some(ProtocolError::FlushNotAllowed)
         } else {
-            ReplyTo::Resp(reply).error(ProtocolError::FlushNotAllowed, self.output.bytes());
+            let outcome = self.outcome_of(&Command::FlushDatabase(self.database))?;
+            outcome.refuses_flush().then_some(ProtocolError::FlushRefused)
+        };
+        self.context.counters.cmd_flush.add(1);
+        match refusal {
+            None => reply.status(b"OK", self.output.bytes()),
+            Some(error) => ReplyTo::Resp(reply).error(error, self.output.bytes()),
         }
         Ok(())
     }

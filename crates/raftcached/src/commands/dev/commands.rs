@@ -4,8 +4,6 @@
 use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use replication::status::{ClusterStatus, NodeStatus};
-
 use super::NodePlan;
 
 /// The parts that all printed commands share.
@@ -33,53 +31,25 @@ impl Commands {
         format!("kill -9 $(cat {})", word(&self.dir.join(node).join("pid").to_string_lossy()))
     }
 
-    fn recover(&self, survivor: &NodeStatus) -> String {
-        let NodeStatus { name, admin, .. } = survivor;
-        let Self { program, .. } = self;
-        format!(
-            "{program} member recover --from {name} --cluster {admin} \
-             --yes-some-writes-may-be-lost"
-        )
-    }
-
     fn start(&self, node: &NodePlan) -> String {
         let words = node.by_hand.iter().map(|text| word(text));
         format!("{} {}", self.program, words.collect::<Vec<_>>().join(" "))
     }
 
-    /// The commands that help without a leader; `None` if `status` has no voter that is alive.
-    pub(super) fn without_leader(
-        &self,
-        nodes: &[NodePlan],
-        status: &ClusterStatus,
-    ) -> Option<String> {
-        let alive = || status.nodes.iter().filter(|node| node.state != "down");
-        let voters: Vec<_> = alive().filter(|node| node.voter).collect();
-        let survivor = match voters.as_slice() {
-            [] => return None,
-            [survivor] => survivor,
-            [one, ..] => {
-                let status = self.status(&one.admin);
-                return Some(format!("no leader is elected yet; to look again:\n\n  {status}\n"));
-            }
-        };
-        let name = &survivor.name;
-        let mut commands = vec![self.recover(survivor)];
-        // A node that was joining the old cluster cannot join the new one before it is restarted.
-        commands.extend(alive().filter(|node| !node.voter).map(|node| self.kill(&node.name)));
-        let mut text = format!(
-            "no quorum: only {name} is left, so reads and writes fail. To continue with the items \
-             of {name}:\n\n{}\n",
-            indented(commands)
-        );
-        if self.respawns {
-            text.push_str("The other nodes are restarted here, and join again by themselves.\n");
-        } else {
-            let dead = nodes.iter().filter(|node| node.name != *name);
-            text.push_str("Then start the other nodes, each in a terminal of its own:\n\n");
-            text.push_str(&indented(dead.map(|node| self.start(node))));
+    /// Says what helps while no node leads, and the `dead` ones do not answer.
+    pub(super) fn without_leader(&self, nodes: &[NodePlan], dead: &[&NodePlan]) -> String {
+        let alive = nodes.iter().find(|node| dead.iter().all(|dead| dead.name != node.name));
+        if let Some(node) = alive.filter(|_| 2 * dead.len() < nodes.len()) {
+            let status = self.status(&node.admin);
+            return format!("no leader is elected yet; to look again:\n\n  {status}\n");
         }
-        Some(text)
+        let state =
+            "no quorum: reads and writes fail until two nodes run. The items are safe on disk.";
+        if self.respawns {
+            return state.to_owned();
+        }
+        let starts = indented(dead.iter().map(|node| self.start(node)));
+        format!("{state}\nStart the dead nodes, each in a terminal of its own:\n\n{starts}")
     }
 }
 

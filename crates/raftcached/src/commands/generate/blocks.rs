@@ -1,5 +1,5 @@
 //! The named parts of a documentation page. A line `<!-- block: NAME -->`, which readers do not
-//! see, names the code block or paragraph below it.
+//! see, names the code block below it.
 
 use anyhow::Context as _;
 
@@ -23,11 +23,6 @@ pub(super) fn code<'a>(page: &'a str, name: &str) -> anyhow::Result<Block<'a>> {
     })
 }
 
-/// A paragraph, which the documentation writes on one line.
-pub(super) fn paragraph<'a>(page: &'a str, name: &str) -> anyhow::Result<&'a str> {
-    Ok(split(page, name)?.1.lines().next().unwrap_or_default())
-}
-
 /// The text before and after the line with `name`.
 fn split<'a>(page: &'a str, name: &str) -> anyhow::Result<(&'a str, &'a str)> {
     match page.split(&format!("<!-- block: {name} -->")).collect::<Vec<_>>()[..] {
@@ -48,7 +43,6 @@ mod tests {
         let page = format!("```sh\nls\n```\n\n{PAGE}\n```ini\ny = 2\n```\n");
         let Block { language, sentence, code } = code(&page, "a").unwrap();
         assert_eq!((language, sentence, code.as_str()), ("ini", "In a file:", "x = 1\n"));
-        assert_eq!(paragraph(&page, "a-note").unwrap(), "A note.");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use replication::status::{
     AgentStatus, ClusterStatus, HolderStatus, NodeStatus, RefusedCommands, ReserveStatus,
-    SessionStatus, SilentAgent, TlsStatus, percent,
+    ReturnedSessions, SessionStatus, SilentAgent, TlsStatus, percent,
 };
 
 use crate::commands::layout::{Page, Screen, bytes, duration, moment};
@@ -140,6 +140,13 @@ fn session_table(page: &mut Page, it: &SessionStatus) {
         ["sessions", "memory", "expired", "deleted", "evicted", "flushed"],
         vec![[count, bytes(it.bytes), expired, deleted, evicted, flushed]],
     );
+    if let Some(ReturnedSessions { count, bytes: used, limit_bytes, evicted, .. }) = it.returned {
+        let [used, limit] = [used, limit_bytes].map(bytes);
+        page.say(&format!(
+            "  safe from eviction, as users came back: {count}, in {used} of {limit}"
+        ));
+        page.say(&format!("  {evicted} evicted later, after two idle hours or beyond that limit"));
+    }
     let age = duration(it.now_ms.saturating_sub(it.since_ms) / 1000);
     page.say(&format!("  counted by {} for {age}, since {}", it.node, it.since_event));
     if it.is_since_formation {

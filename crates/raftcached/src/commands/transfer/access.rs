@@ -208,7 +208,9 @@ pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Login> {
     let (text, _, is_altered) = encoding_rs::UTF_8.decode(&bytes);
     ensure!(!is_altered, "{}: the file is not UTF-8 text", what());
     let mut lines = text.split(['\r', '\n']);
-    let line = lines.find(|line| !line.trim().is_empty()).unwrap_or_default();
+    let line = lines
+        .find(|line| !line.trim().is_empty() && !line.trim().starts_with('#'))
+        .unwrap_or_default();
     if line.trim() != line {
         print_error(format_args!("warning: {}: spaces around the line are ignored", what()));
     }
@@ -239,7 +241,7 @@ mod tests {
     #[test]
     fn a_password_file_works_as_editors_save_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        for text in ["\u{feff}ann:a\r\n", "ann:a\rbob:b\r", "\nann:a \n"] {
+        for text in ["\u{feff}ann:a\r\n", "ann:a\rbob:b\r", "\nann:a \n", "#bob:b\nann:a"] {
             std::fs::write(&file, text).unwrap();
             let Login { user, password } = login("-", file.path()).unwrap();
             assert_eq!([user, password], ["ann", "a"], "{text:?}");

@@ -39,7 +39,8 @@ pub(crate) struct BackupOptions {
 
     /// Number of backups to keep in --dir [default: all]
     ///
-    /// An older file stays while it has over twice as many unexpired items as the new one.
+    /// An older file stays while it has over twice as many unexpired items as the new one. The
+    /// last one before a mass logout stays for a day.
     #[arg(long, value_name = "COUNT", requires = "dir", conflicts_with = "file")]
     keep: Option<NonZeroUsize>,
 
@@ -139,6 +140,7 @@ pub(crate) fn run(options: &BackupOptions) -> anyhow::Result<u8> {
         print_error(format_args!("warning: the server's metrics do not show this backup"));
     }
     if let Some(keep) = options.keep {
+        retention::note_logouts(&path, pace)?;
         let warnings = retention::prune(&path, count, keep.get(), pace)?;
         warnings.iter().for_each(|warning| print_error(format_args!("warning: {warning}")));
     }

@@ -1,13 +1,15 @@
 //! The place to which a backup goes: a file that has its name only when it is complete, or a pipe.
 
-use std::fs::{File, Metadata};
+use std::fs::{File, Metadata, Permissions};
 use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use tempfile::TempPath;
+
+use crate::streams::print_error;
 
 pub(super) enum Output {
     Standard,
@@ -31,6 +33,14 @@ impl Output {
         };
         if path == Path::new("-") || path.metadata().is_ok_and(is_standard) {
             ensure!(!standard.is_terminal(), "standard output is a terminal: redirect it");
+            if standard.metadata()?.is_file()
+                && let Err(error) = standard.set_permissions(Permissions::from_mode(0o600))
+            {
+                // The shell has created the file, perhaps as another user or on a FUSE mount.
+                print_error(format_args!(
+                    "warning: cannot keep others from reading the file: {error}"
+                ));
+            }
             return Ok((Self::Standard, standard));
         }
         match path.metadata().map(|it| it.file_type()) {

@@ -1,7 +1,10 @@
 //! Decides which earlier backups a new one may replace, and names the files of `backup --dir`.
 //!
 //! A cluster that has lost its items is backed up like any other. So a file gives way only to one
-//! with at least half as many items as it could still restore.
+//! with at least half as many items as it could still restore. And the last backup before a
+//! mass logout stays for a day (`logouts`).
+
+mod logouts;
 
 use std::path::{Path, PathBuf};
 
@@ -52,6 +55,11 @@ pub(super) fn prune_before(new: &Path, keep: usize, pace: Pace) -> anyhow::Resul
     Ok(())
 }
 
+/// Marks the backup before `new` for [`prune`], if many of its sessions have ended since.
+pub(super) fn note_logouts(new: &Path, pace: Pace) -> anyhow::Result<()> {
+    others(new)?.last().map_or(Ok(()), |last| logouts::compare(last, new, pace))
+}
+
 /// Removes the backups beside `new`, which has `count` items, except the newest `keep - 1`. Returns
 /// a warning for each further file that stays.
 pub(super) fn prune(
@@ -61,8 +69,14 @@ pub(super) fn prune(
     pace: Pace,
 ) -> anyhow::Result<Vec<String>> {
     let mut warnings = Vec::new();
-    for path in others(new)?.iter().rev().skip(keep.saturating_sub(1)) {
+    let others = others(new)?;
+    let spared = logouts::spared(&others)?;
+    for path in others.iter().rev().skip(keep.saturating_sub(1)) {
         let shown = path.display();
+        if spared.contains(path) {
+            warnings.push(format!("{shown} is kept for a day: many sessions ended after it"));
+            continue;
+        }
         match file::check(path, pace) {
             // The file may be of a later version, or of another user.
             Err(error) => warnings.push(format!("{shown} is kept: {error:#}")),
@@ -110,6 +124,11 @@ mod tests {
 
     /// Makes one backup for each count, and returns the numbers of the files that are left.
     fn left_after(counts: &[u64], ends_at: Option<u64>) -> Vec<usize> {
+        let keys = |count: &u64| (0..*count).map(|number| format!("k{number}")).collect();
+        left_with_keys(&counts.iter().map(keys).collect::<Vec<_>>(), ends_at)
+    }
+
+    fn left_with_keys(backups: &[Vec<String>], ends_at: Option<u64>) -> Vec<usize> {
         let directory = tempfile::tempdir().unwrap();
         let path = |number: usize| {
             let time = OffsetDateTime::from_unix_timestamp(number.try_into().unwrap()).unwrap();
@@ -118,15 +137,38 @@ mod tests {
         let foreign = directory.path().join("raftcached-before-upgrade.items");
         let create = |path: &Path| file::Writer::new(std::fs::File::create(path).unwrap()).unwrap();
         create(&foreign).finish().unwrap();
-        let item = Item { key: b"k".to_vec(), flags: 0, ends_at, value: Vec::new(), cas: 0 };
-        for (number, count) in counts.iter().enumerate() {
+        let item = |key: &String| Item {
+            key: key.clone().into(),
+            flags: 0,
+            ends_at,
+            value: Vec::new(),
+            cas: 0,
+        };
+        for (number, keys) in backups.iter().enumerate() {
             prune_before(&path(number), 2, Pace::default()).unwrap();
             let mut writer = create(&path(number));
-            (0..*count).for_each(|_| writer.push(&item).unwrap());
-            prune(&path(number), writer.finish().unwrap(), 2, Pace::default()).unwrap();
+            keys.iter().for_each(|key| writer.push(&item(key)).unwrap());
+            let count = writer.finish().unwrap();
+            note_logouts(&path(number), Pace::default()).unwrap();
+            prune(&path(number), count, 2, Pace::default()).unwrap();
         }
         assert!(foreign.exists());
-        (0..counts.len()).filter(|number| path(*number).exists()).collect()
+        (0..backups.len()).filter(|number| path(*number).exists()).collect()
+    }
+
+    #[test]
+    fn the_backup_before_a_mass_logout_stays_although_users_log_in_again() {
+        let users = |ids: std::ops::Range<u64>| ids.map(|id| format!("sess:{id}")).collect();
+        let left = |firsts: &[u64], ends_at| {
+            left_with_keys(
+                &firsts.iter().map(|it| users(*it..it + 100)).collect::<Vec<_>>(),
+                ends_at,
+            )
+        };
+        assert_eq!(left(&[0, 10, 20, 30, 40], None), [3, 4]);
+        assert_eq!(left(&[0, 0, 100, 100, 100, 100], None), [1, 4, 5]);
+        assert_eq!(left(&[0, 0, 100, 100, 100, 100], Some(1)), [4, 5], "the sessions had expired");
+        assert_eq!(left(&[0, 100, 130, 170, 220, 280, 280, 280], None), [0, 3, 4, 6, 7]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
 
 mod figures;
+mod sessions;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ pub(super) struct Server {
     is_raftcached: bool,
     /// Whether an agent of the server's cluster has `--move-from`.
     is_moving_in: bool,
+    pub(super) guess: sessions::SessionGuess,
     /// Writing items requires meta commands.
     dialect: Dialect,
     /// The written items whose deadline was moved to January 2038, the server's last date.
@@ -87,6 +89,7 @@ impl Server {
             admin: None,
             is_raftcached: false,
             is_moving_in: false,
+            guess: sessions::SessionGuess::default(),
             dialect,
             shortened: 0,
             ahead_s: 0,
@@ -206,9 +209,9 @@ impl Server {
         Ok(Some(Item { key: key.to_vec(), flags, ends_at, value, cas }))
     }
 
-    /// Writes the items whose keys are free. It looks first, because a refused `add` counts as a use
-    /// of the existing item, which would then outlast sessions in a full cache.
-    pub(super) fn add(&mut self, items: &[Item]) -> anyhow::Result<Vec<Stored>> {
+    /// Whether each item is worth an `add`. A refused one would count as a use of the existing
+    /// item, which would then outlast sessions in a full cache.
+    pub(super) fn are_free(&mut self, items: &[Item]) -> anyhow::Result<Vec<bool>> {
         let mut keys = Vec::new();
         for item in items {
             // A refusal is reported even if the key is taken.
@@ -224,12 +227,7 @@ impl Server {
                 taken.insert(key);
             }
         }
-        let is_free = |item: &&Item| !taken.contains(item.key.as_slice());
-        let writes: Vec<_> =
-            items.iter().filter(is_free).map(|it| (it, Condition::Absent)).collect();
-        let mut written = self.write(&writes)?.into_iter().peekable();
-        let outcome = |item| written.next_if(|_| is_free(&item)).unwrap_or(Stored::Kept);
-        Ok(items.iter().map(outcome).collect())
+        Ok(items.iter().map(|item| !taken.contains(item.key.as_slice())).collect())
     }
 
     /// The reason why the server cannot store `item`. An oversized item is never sent under its own
@@ -287,7 +285,10 @@ impl Server {
             None => self.stored(),
             Some(why) => Ok(Stored::Refused(why.to_owned())),
         });
-        replies.collect()
+        let replies = replies.collect::<anyhow::Result<Vec<_>>>()?;
+        let stored = writes.iter().zip(&replies).filter(|(_, it)| matches!(it, Stored::Done(_)));
+        self.protect_sessions(stored.map(|((item, _), _)| *item))?;
+        Ok(replies)
     }
 
     /// Gives items a new TTL, and returns whether all of them exist.
@@ -345,10 +346,21 @@ impl Server {
 
     /// Deletes items; one with a cas unique only if it still has that.
     pub(super) fn delete(&mut self, deletes: &[(&[u8], Option<u64>)]) -> anyhow::Result<()> {
+        let condition = |cas: Option<u64>| cas.map(|cas| format!("C{cas}")).unwrap_or_default();
+        self.meta_delete(deletes.iter().map(|(key, cas)| (*key, condition(*cas))).collect())
+    }
+
+    /// Deletes items in a way that a raftcached tells from a logout, so that `restore` brings them
+    /// back.
+    pub(super) fn clear(&mut self, keys: &[&[u8]]) -> anyhow::Result<()> {
+        let flags = if self.is_raftcached { "I T-1" } else { "" };
+        self.meta_delete(keys.iter().map(|key| (*key, flags.to_owned())).collect())
+    }
+
+    fn meta_delete(&mut self, deletes: Vec<(&[u8], String)>) -> anyhow::Result<()> {
         let mut requests = Vec::new();
-        for (key, cas) in deletes {
-            let condition = cas.map(|cas| format!("C{cas}")).unwrap_or_default();
-            self.dialect.put_meta(b'd', key, &condition, &mut requests);
+        for (key, flags) in &deletes {
+            self.dialect.put_meta(b'd', key, flags, &mut requests);
         }
         self.send(&requests)?;
         // All replies are read first, so that the connection can be used for a retry.

@@ -8,8 +8,6 @@ use super::server::Stored;
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) stored: u64,
-    /// The stored items that look like sessions; only `restore` counts them.
-    pub(super) sessions: u64,
     /// The cluster had another item under the key.
     pub(super) kept: u64,
     pub(super) expired: u64,

@@ -9,7 +9,7 @@ use engine::{Backend as _, Unavailable};
 use replication::{Agent, Explanation, MemberError, NoStatus, Node, NotReady};
 use tokio::time::{sleep, timeout};
 
-use super::{Admin, FORCE, READY_WITHIN, STRICT, history, members, move_leader, referral};
+use super::{Admin, FORCE, READY_WITHIN, history, members, move_leader, referral};
 use crate::run::metrics::Cache;
 
 /// A node, or an endpoint without a copy of the items.
@@ -45,12 +45,12 @@ pub(crate) trait Role: Clone + Send + Sync + 'static {
     /// The figures of the cluster for `/metrics`. `name` is that of [`Admin::name`].
     fn figures(&self, name: &str) -> impl Future<Output = Cache> + Send;
 
-    /// Refuses a drain that would cost the cluster its quorum, or returns a warning.
+    /// Refuses a drain that would cost the cluster its quorum.
     fn check_drain(
         &self,
         _query: Option<&str>,
-    ) -> impl Future<Output = Result<Option<String>, MemberError>> + Send {
-        async { Ok(None) }
+    ) -> impl Future<Output = Result<(), MemberError>> + Send {
+        async { Ok(()) }
     }
 }
 
@@ -103,13 +103,12 @@ impl Role for Node {
         }
     }
 
-    /// Where the items are on disk, only warns, so that all nodes can be drained in turn.
-    async fn check_drain(&self, query: Option<&str>) -> Result<Option<String>, MemberError> {
+    async fn check_drain(&self, query: Option<&str>) -> Result<(), MemberError> {
         if query == Some(FORCE) {
             self.announce_stop();
-            return Ok(None);
+            return Ok(());
         }
-        self.ask_to_stop(query == Some(STRICT)).await
+        self.ask_to_stop().await
     }
 }
 

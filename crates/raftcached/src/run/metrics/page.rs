@@ -62,7 +62,8 @@ fn sections() -> [(&'static str, Metrics); 9] {
 
 fn sessions() -> SessionStatus {
     let recovered_from = Some("1".to_owned());
-    SessionStatus { is_since_formation: true, recovered_from, ..SessionStatus::default() }
+    let returned = Some(replication::status::ReturnedSessions::default());
+    SessionStatus { is_since_formation: true, recovered_from, returned, ..SessionStatus::default() }
 }
 
 fn agent() -> AgentStatus {

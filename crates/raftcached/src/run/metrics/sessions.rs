@@ -29,6 +29,18 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
          counts them again.",
         ends.map(|(cause, count)| ([("cause", cause)], count)),
     )?;
+    if let Some(returned) = &it.returned {
+        families.gauge(
+            "raftcached_returned_session_bytes",
+            "Memory of the sessions whose users have come back, which are safe in half of the limit.",
+            returned.bytes,
+        )?;
+        families.counter(
+            "raftcached_returned_sessions_evicted",
+            "Sessions that were evicted although their users had come back, whatever their keys.",
+            returned.evicted,
+        )?;
+    }
     let lost =
         |cause| it.mass_loss.as_ref().filter(|it| it.cause == cause).map_or(0, |it| it.count);
     families.gauges(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use replication::tls::PeerTls;
 use replication::world::{Listener, World};
-use replication::{Addresses, Loading, LogLimits, Node, NodeConfig, RecoveryImage};
+use replication::{Addresses, Loading, Node, NodeConfig, RecoveryImage};
 
 use crate::config::Config;
 use crate::run::addresses::Advertised;
@@ -66,12 +66,14 @@ impl Starter<'_> {
                 evict: config.evict,
                 item_len_max: config.item_len_max,
             },
+            unset: config.unset,
+            allows_flush: config.allows_flush,
             waits_for_map: config.waits_for_map,
             client_options: config.clients.visible_options(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             data_dir: config.data_dir.clone(),
             begin_from: begin_from.transpose()?,
-            log_limits: LogLimits::default(),
+            log_limits: config.log_limits,
             world: World::real(),
         });
         node.context("cannot start replication")

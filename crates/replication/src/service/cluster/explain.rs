@@ -1,12 +1,15 @@
 //! The call `Explain`: puts this replica's history of a key into words.
 
+use bytes::Bytes;
+use client::link::endings::{ask_for_endings, merge_endings};
 use client::link::explanation::{Explanation, KeyEvent, KeyState, NodeAnswer, ask_about};
 use client::route::target::Target;
-use engine::{Cause, Fate, KeyHistory, Removal};
+use engine::{Cause, Ending, Fate, KeyHistory, Removal, Unavailable, UnixMillis};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tonic::{Request, Status};
 use transport::pb;
-use transport::peer::member::Peer;
+use transport::peer::member::{Member, Peer, ReplicaId};
 use transport::peer::stream::Caller;
 
 use super::ClusterService;
@@ -21,8 +24,15 @@ impl ClusterService {
         &self,
         request: Request<pb::ExplainRequest>,
     ) -> Result<pb::ExplainReply, Status> {
-        let own = explain_here(&self.facts, &*self.home, &request.into_inner().key).await;
-        Ok(pb::ExplainReply { explanation: json(&own.map_err(Status::unavailable)?)? })
+        let pb::ExplainRequest { key, keys } = request.into_inner();
+        if !keys.is_empty() {
+            let endings = endings_here(&self.facts, &*self.home, &keys).await;
+            let endings = endings.map_err(Status::unavailable)?;
+            return Ok(pb::ExplainReply { endings, ..Default::default() });
+        }
+        let own =
+            explain_here(&self.facts, &*self.home, &key).await.map_err(Status::unavailable)?;
+        Ok(pb::ExplainReply { explanation: json(&own)?, ..Default::default() })
     }
 
     /// Notes the caller as the sender of the batches of `origin`, unless it is a member. The stream
@@ -52,18 +62,55 @@ pub(crate) async fn ask_members(
     join_all(nodes.into_iter().map(ask)).await
 }
 
+/// As [`Target::endings`], for `home`, which is this node's cluster.
+pub(crate) async fn ask_members_for_endings(
+    facts: &NodeFacts,
+    home: &dyn Target,
+    keys: Vec<Bytes>,
+) -> Result<Vec<Ending>, Unavailable> {
+    let (channels, keys) = (&facts.members.replica.channels, &keys);
+    let ask = |(id, member): (ReplicaId, &Member)| match id == channels.identity.id {
+        true => endings_here(facts, home, keys).map(Result::ok).boxed(),
+        false => {
+            ask_for_endings(keys.clone(), channels, Peer { id, member: member.clone() }).boxed()
+        }
+    };
+    let answers = facts.members.replica.view().members().map(ask).collect();
+    merge_endings(answers, keys.len(), &channels.timing).await
+}
+
+async fn endings_here(
+    facts: &NodeFacts,
+    home: &dyn Target,
+    keys: &[Bytes],
+) -> Result<Vec<pb::Ending>, &'static str> {
+    let now = read_time(facts, home).await?;
+    let ending = |key: &Bytes| {
+        let history = facts.members.replica.reader.history(key, now);
+        let Ending { at, known_since, is_returned } =
+            history.map(|it| it.ending()).unwrap_or_default();
+        let [at_ms, known_since_ms] = [at, known_since].map(|time| time.unwrap_or_default().0);
+        pb::Ending { at_ms, known_since_ms, is_returned }
+    };
+    Ok(keys.iter().map(ending).collect())
+}
+
 /// Follows the rules of a read, because a replica that is behind would name an earlier removal.
+async fn read_time(facts: &NodeFacts, home: &dyn Target) -> Result<UnixMillis, &'static str> {
+    if !facts.readiness.is_serving() || facts.is_stale() {
+        return Err("it does not serve reads now");
+    }
+    Ok(home.fetch(Vec::new()).await.map_err(|error| error.text())?.at)
+}
+
 async fn explain_here(
     facts: &NodeFacts,
     home: &dyn Target,
     key: &[u8],
 ) -> Result<Explanation, &'static str> {
-    if !facts.readiness.is_serving() || facts.is_stale() {
-        return Err("it does not serve reads now");
-    }
     let (members, reader) = (&facts.members, &facts.members.replica.reader);
-    let at = home.fetch(Vec::new()).await.map_err(|error| error.text())?.at;
-    let KeyHistory { fate, earlier_loss, horizon, last_flush, reserve } =
+    let at = read_time(facts, home).await?;
+    let KeyHistory { fate, earlier_loss, horizon, last_flush, reserve, is_returned } =
         reader.history(key, at).ok_or("the key is moving to another shard: repeat the command")?;
     let ((state, detail), item, removal) = match &fate {
         Fate::Exists(item) => ((KeyState::Exists, None), Some(item), None),
@@ -89,6 +136,7 @@ async fn explain_here(
                 prefix.escape_ascii().to_string()
             }
         }),
+        is_returned: item.and(reader.stats().returned).map(|_| is_returned),
         history_since_ms: Some(horizon.at.0),
         history_limit: Some(gap_text(horizon.gap).to_owned()),
         ..Explanation::of_read(item, at.max(reader.now()))
@@ -102,6 +150,7 @@ fn words_of(cause: Cause) -> (KeyState, Option<&'static str>) {
         Cause::Evicted => (KeyState::Evicted, None),
         Cause::Flushed => (KeyState::Flushed, None),
         Cause::Deleted => deleted("a client deleted the item, or sent a value larger than -I"),
+        Cause::Cleared => deleted("raftcached delete removed the item"),
         Cause::PastDeadline => deleted("a client gave the item an expiration time in the past"),
         Cause::Renamed => deleted("a client renamed the item"),
         Cause::Emptied => deleted("a client deleted the last field of the hash"),

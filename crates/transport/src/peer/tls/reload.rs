@@ -12,11 +12,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::PeerTls;
 
 /// Polls the certificates for peers until the task is dropped, and warns before they expire.
-/// Existing connections stay open.
 pub async fn reload_on_change(tls: Arc<PeerTls>) {
     let mut warned_at: Option<Instant> = None;
     let reload = move || {
-        let reloaded = tls.reload();
+        let reloaded = tls.poll();
         let before_long = UnixTime::since_unix_epoch(
             Duration::from_secs(UnixTime::now().as_secs()).saturating_add(WARN_AHEAD),
         );
@@ -27,7 +26,7 @@ pub async fn reload_on_change(tls: Arc<PeerTls>) {
             tracing::warn!("peers will refuse this node within {days} days: {why}");
             warned_at = Some(Instant::now());
         }
-        reloaded.map(drop).map_err(|error| error.to_string())
+        reloaded.map_err(|error| error.to_string())
     };
     poll_files("certificates for peers", reload).await;
 }

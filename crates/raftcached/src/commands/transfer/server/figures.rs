@@ -18,6 +18,9 @@ impl Server {
         let mut moving = cluster.0.iter().filter(|(name, _)| name.ends_with("has_moving_agent"));
         self.is_moving_in =
             cluster.text("moved_items").is_some() || moving.any(|(_, it)| it == "1");
+        let reserved = cluster.0.iter().filter(|(name, _)| name.contains("reserve_"));
+        self.guess.reserved =
+            reserved.filter_map(|(_, it)| super::decoded(it.as_bytes())).collect();
         let kind = match cluster.text("node_name") {
             Some(name) => format!("raftcached node {name}"),
             None if self.is_raftcached => "a raftcached agent".to_owned(),

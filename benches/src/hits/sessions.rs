@@ -1,9 +1,8 @@
-//! Part `hits` with `--workload`: the engine with the session reserve and no prefix, beside the
-//! engine without a reserve, in state version 8.
+//! Part `hits` with `--workload`: the engine beside that of the last release, and beside memcached.
 
 use std::fmt;
 
-use engine::{Reserves, STATE_VERSION, STATE_VERSION_OF_FLOORS};
+use engine::{STATE_VERSION, STATE_VERSION_BASE};
 use serde::Serialize;
 
 use super::in_process::InProcess;
@@ -22,39 +21,39 @@ struct Pair {
     seed: u64,
     /// Whether the users' items alone never exceed half of `-m`.
     fits: bool,
-    without: Score,
-    with: Score,
+    memcached: Score,
+    released: Score,
+    own: Score,
 }
 
 /// Runs all traces of each workload.
 ///
 /// # Errors
 ///
-/// If the engine refuses an entry.
+/// If the engine refuses an entry, or memcached does not start.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Comparison> {
     let of_workload = |workload: &Workload| {
-        let pairs = super::seeds(options).map(|seed| compare(*workload, seed));
+        let pairs = super::seeds(options).map(|seed| compare(options, *workload, seed));
         Ok((*workload, pairs.collect::<anyhow::Result<_>>()?))
     };
     options.workloads.iter().map(of_workload).collect::<anyhow::Result<_>>().map(Comparison)
 }
 
-fn compare(workload: Workload, seed: u64) -> anyhow::Result<Pair> {
-    let (mut steps, reserves) =
-        (workload.steps(Trace::new(seed)), Reserves::default().with_sessions(50));
-    // An empty list takes an entry too, so that the clocks of both engines agree.
-    let none = Some(&Reserves::default());
-    let without = replay(&steps, &mut InProcess::new(STATE_VERSION_OF_FLOORS, none)?)?;
-    let with = replay(&steps, &mut InProcess::new(STATE_VERSION, Some(&reserves))?)?;
+fn compare(options: &Options, workload: Workload, seed: u64) -> anyhow::Result<Pair> {
+    let mut steps = workload.steps(Trace::new(seed));
+    let memcached = super::on_memcached(options, &steps, MEMORY_MIB)?;
+    let released = replay(&steps, &mut InProcess::new(STATE_VERSION_BASE, None)?)?;
+    let own = replay(&steps, &mut InProcess::new(STATE_VERSION, None)?)?;
     steps.retain(|step| step.is_session);
     let mut alone = InProcess::new(STATE_VERSION, None)?;
     replay(&steps, &mut alone)?;
-    let pair = Pair { seed, fits: alone.peak_bytes <= (MEMORY_MIB << 20) / 2, without, with };
+    let pair =
+        Pair { seed, fits: alone.peak_bytes <= (MEMORY_MIB << 20) / 2, memcached, released, own };
     eprintln!("{workload:?}: {pair:.1?}");
     Ok(pair)
 }
 
-/// Writes the mean and the worst of a loss, which is positive where the reserve does harm.
+/// Writes the mean and the worst of a loss, which is positive where this release is worse.
 fn write_loss(
     f: &mut fmt::Formatter<'_>,
     what: &str,
@@ -76,22 +75,27 @@ fn write_loss(
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\n--session-reserve 50%, in percentage points relative to no reserve")?;
+        writeln!(f, "\nsessions, in percentage points relative to the last release")?;
         for (workload, pairs) in &self.0 {
             let count = |is: fn(&&Pair) -> bool| pairs.iter().filter(is).count();
-            let equal = count(|it| it.with == it.without);
+            let equal = count(|it| it.own == it.released);
             writeln!(f, "{workload:?}, {} traces, {equal} with equal results", pairs.len())?;
             writeln!(
                 f,
-                "  the users fit into half of -m in {} traces: {} have logouts, {} without the reserve",
+                "  the users fit into half of -m in {} traces: {} log out users who came back, {} in \
+                 the last release",
                 count(|it| it.fits),
-                count(|it| it.fits && 0.0 < it.with.logouts),
-                count(|it| it.fits && 0.0 < it.without.logouts),
+                count(|it| it.fits && 0.0 < it.own.returned_logouts),
+                count(|it| it.fits && 0.0 < it.released.returned_logouts),
             )?;
-            write_loss(f, "logouts added", pairs, |it| it.with.logouts - it.without.logouts)?;
+            write_loss(f, "logouts added", pairs, |it| it.own.logouts - it.released.logouts)?;
             write_loss(f, "hits of other keys lost", pairs, |it| {
-                it.without.other_hits - it.with.other_hits
+                it.released.other_hits - it.own.other_hits
             })?;
+            write_loss(f, "logouts above memcached's", pairs, |it| {
+                it.own.logouts - it.memcached.logouts
+            })?;
+            write_loss(f, "hits below memcached's", pairs, |it| it.memcached.hits - it.own.hits)?;
         }
         Ok(())
     }
