@@ -5,7 +5,7 @@
 # Applications connect to `raftcached-agent:11211` and reach the agent of their own machine. It keeps their
 # connections whichever node of raftcached.yaml dies. application.yaml shows an agent for one application.
 #
-# If the nodes use the secret: sed 's/#secret //' agents.yaml | kubectl apply -f -
+# raftcached.yaml explains the Secret, the variants and the label `raftcached-peers`.
 ---
 apiVersion: v1
 kind: Service
@@ -19,6 +19,24 @@ spec:
   ports:
     - {name: memcached, port: 11211, targetPort: memcached}
 ---
+# Admits clients from this namespace, and Prometheus from any.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: raftcached-agents
+  labels: {app: raftcached-agent}
+spec:
+  podSelector:
+    matchLabels: {app: raftcached-agent, raftcached-peers: tls}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - {port: memcached}
+      from:
+        - podSelector: {}
+    - ports:
+        - {port: metrics}
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -26,14 +44,14 @@ metadata:
   labels: {app: raftcached-agent}
 spec:
   selector:
-    matchLabels: {app: raftcached-agent}
+    matchLabels: {app: raftcached-agent, raftcached-peers: tls}
   # Starts the new agent of a machine before the old one stops.
   updateStrategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   template:
     metadata:
-      # The network policy of the nodes admits this label.
-      labels: {app: raftcached-agent, raftcached-agent: "true"}
+      # The network policy of the nodes admits the label `raftcached-agent`.
+      labels: {app: raftcached-agent, raftcached-agent: "true", raftcached-peers: tls}
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "31212"
@@ -60,7 +78,7 @@ spec:
             - {name: RAFTCACHED_HEALTH_EXCLUDE, value: write}
             # The service still sends connections to a pod for a moment after it was told to end.
             - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
-            #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret}
+            - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret} #secret
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
@@ -91,15 +109,13 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          #secret volumeMounts:
-          #secret   - {name: secret, mountPath: /secret, readOnly: true}
-          #certificates volumeMounts:
-          #certificates   - {name: certificates, mountPath: /certificates, readOnly: true}
-      #secret volumes:
-      #secret   - name: secret
-      #secret     secret:
-      #secret       secretName: raftcached
-      #secret       defaultMode: 0440
-      #secret       items: [{key: agent.secret, path: agent.secret}]
-      #certificates volumes:
-      #certificates   - {name: certificates, secret: {secretName: raftcached-agent-certificate, defaultMode: 0440}}
+          volumeMounts:
+            - {name: secret, mountPath: /secret, readOnly: true} #secret
+            #certificates - {name: certificates, mountPath: /certificates, readOnly: true}
+      volumes:
+        - name: secret #secret
+          secret: #secret
+            secretName: raftcached #secret
+            defaultMode: 0440 #secret
+            items: [{key: agent.secret, path: agent.secret}] #secret
+        #certificates - {name: certificates, secret: {secretName: raftcached-agent-certificate, defaultMode: 0440}}

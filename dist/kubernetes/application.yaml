@@ -1,9 +1,9 @@
-# An application with an agent in its own pod. Copy `initContainers` and the label `raftcached-agent` into
-# the manifest of your application, which then connects to `localhost:11211`.
+# An application with an agent in its own pod. Copy `initContainers`, `volumes`, `fsGroup` and the label
+# `raftcached-agent` into the manifest of your application, which then connects to `localhost:11211`.
 #
 # Kubernetes 1.29 or later starts this agent before the application and stops it afterwards.
 #
-# If the nodes use the secret: sed 's/#secret //' application.yaml | kubectl apply -f -
+# raftcached.yaml explains the Secret, the variants and the label `raftcached-peers`.
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -12,11 +12,11 @@ metadata:
 spec:
   replicas: 2
   selector:
-    matchLabels: {app: shop}
+    matchLabels: {app: shop, raftcached-peers: tls}
   template:
     metadata:
-      # The network policy of the nodes admits this label.
-      labels: {app: shop, raftcached-agent: "true"}
+      # The network policy of the nodes admits the label `raftcached-agent`.
+      labels: {app: shop, raftcached-agent: "true", raftcached-peers: tls}
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "31212"
@@ -42,7 +42,7 @@ spec:
               value: "raftcached-0.raftcached-nodes:21211,raftcached-1.raftcached-nodes:21211,raftcached-2.raftcached-nodes:21211"
             - {name: RAFTCACHED_LISTEN, value: localhost}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
-            #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret}
+            - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret} #secret
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
@@ -67,19 +67,15 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
             seccompProfile: {type: RuntimeDefault}
-          #secret volumeMounts:
-          #secret   - {name: secret, mountPath: /secret, readOnly: true}
-          #certificates volumeMounts:
-          #certificates   - {name: certificates, mountPath: /certificates, readOnly: true}
-      #secret securityContext:
-      #secret   fsGroup: 11211
-      #secret volumes:
-      #secret   - name: secret
-      #secret     secret:
-      #secret       secretName: raftcached
-      #secret       defaultMode: 0440
-      #secret       items: [{key: agent.secret, path: agent.secret}]
-      #certificates securityContext:
-      #certificates   fsGroup: 11211
-      #certificates volumes:
-      #certificates   - {name: certificates, secret: {secretName: raftcached-agent-certificate, defaultMode: 0440}}
+          volumeMounts:
+            - {name: secret, mountPath: /secret, readOnly: true} #secret
+            #certificates - {name: certificates, mountPath: /certificates, readOnly: true}
+      securityContext:
+        fsGroup: 11211
+      volumes:
+        - name: secret #secret
+          secret: #secret
+            secretName: raftcached #secret
+            defaultMode: 0440 #secret
+            items: [{key: agent.secret, path: agent.secret}] #secret
+        #certificates - {name: certificates, secret: {secretName: raftcached-agent-certificate, defaultMode: 0440}}

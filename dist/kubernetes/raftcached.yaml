@@ -1,16 +1,17 @@
 # Three nodes that hold the same items, so that no item is lost when a machine dies:
 #
+#   raftcached secret
+#   kubectl create secret generic raftcached --from-file=node.secret --from-file=agent.secret
 #   kubectl apply -f raftcached.yaml
 #   kubectl rollout status statefulset/raftcached
 #
 # Applications connect to an agent (agents.yaml or application.yaml), or to `raftcached:11211`.
 #
-# Lines that begin with #sessions, #disks, #secret or #certificates are variants.
-# For disks and mutual TLS:
+# The nodes need a default storage class. docs/kubernetes.md explains the variants, which add the lines
+# that begin with #sessions or #certificates, and delete those that end with #secret or #disks.
 #
-#   sed 's/#disks //; s/#secret //; /INSECURE_PEERS/d' raftcached.yaml | kubectl apply -f -
-#
-# With disks, items survive the end of all pods. docs/kubernetes.md shows how to create the secret.
+# The label `raftcached-peers` protects an installation from the manifests of 0.5 or earlier, whose pods
+# lack it: Kubernetes refuses to change a selector, and the policies here do not select those pods.
 ---
 apiVersion: v1
 kind: Service
@@ -36,21 +37,22 @@ spec:
     - {name: peers, port: 21211, targetPort: peers, appProtocol: tcp}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
-# Without TLS, every pod that reaches the port for peers can read and change all items. The
-# policy admits nodes and agents only. If the network plugin of the cluster ignores policies, use
-# the secret.
+# Admits clients from this namespace, Prometheus from any, and only nodes and agents as peers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: raftcached
+  name: raftcached-nodes
   labels: {app: raftcached}
 spec:
   podSelector:
-    matchLabels: {app: raftcached}
+    matchLabels: {app: raftcached, raftcached-peers: tls}
   policyTypes: [Ingress]
   ingress:
     - ports:
         - {port: memcached}
+      from:
+        - podSelector: {}
+    - ports:
         - {port: metrics}
     - ports:
         - {port: peers}
@@ -82,10 +84,10 @@ spec:
   # A new cluster begins when all three nodes see each other.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {app: raftcached}
+    matchLabels: {app: raftcached, raftcached-peers: tls}
   template:
     metadata:
-      labels: {app: raftcached}
+      labels: {app: raftcached, raftcached-peers: tls}
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "31212"
@@ -95,7 +97,9 @@ spec:
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
+          whenUnsatisfiable: DoNotSchedule
+          # Otherwise a tainted control plane would count as a free machine, for which pods wait.
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app: raftcached}
       affinity:
@@ -142,13 +146,11 @@ spec:
             - {name: RAFTCACHED_HEALTH_EXCLUDE, value: write}
             # MiB for items. If you change it, change `resources` as well.
             - {name: RAFTCACHED_MEMORY_LIMIT, value: "512"}
-            #sessions - {name: RAFTCACHED_SESSION_RESERVE, value: "50%"}
-            - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
-            #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/node.secret}
+            - {name: RAFTCACHED_SECRET_FILE, value: /secret/node.secret} #secret
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/$(RAFTCACHED_NAME).crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/$(RAFTCACHED_NAME).key}
-            #disks - {name: RAFTCACHED_DATA_DIR, value: /data}
+            - {name: RAFTCACHED_DATA_DIR, value: /data} #disks
           ports:
             - {name: memcached, containerPort: 11211}
             - {name: peers, containerPort: 21211}
@@ -208,19 +210,19 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
-            #secret - {name: secret, mountPath: /secret, readOnly: true}
+            - {name: secret, mountPath: /secret, readOnly: true} #secret
             #certificates - {name: certificates, mountPath: /certificates, readOnly: true}
-            #disks - {name: data, mountPath: /data}
+            - {name: data, mountPath: /data} #disks
       volumes:
         - {name: tmp, emptyDir: {}}
-        #secret - name: secret
-        #secret   secret:
-        #secret     secretName: raftcached
-        #secret     defaultMode: 0440
-        #secret     items: [{key: node.secret, path: node.secret}]
+        - name: secret #secret
+          secret: #secret
+            secretName: raftcached #secret
+            defaultMode: 0440 #secret
+            items: [{key: node.secret, path: node.secret}] #secret
         #certificates - {name: certificates, secret: {secretName: raftcached-certificates, defaultMode: 0440}}
-  #disks volumeClaimTemplates:
-  #disks   - metadata: {name: data}
-  #disks     spec:
-  #disks       accessModes: [ReadWriteOnce]
-  #disks       resources: {requests: {storage: 4Gi}}
+  volumeClaimTemplates: #disks
+    - metadata: {name: data} #disks
+      spec: #disks
+        accessModes: [ReadWriteOnce] #disks
+        resources: {requests: {storage: 4Gi}} #disks

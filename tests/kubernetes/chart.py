@@ -11,6 +11,8 @@ import tempfile
 import yaml
 from kubelet import ROOT, Manifest
 from manifests import REPORT, check_admission, check_schema, load, name_of
+from pages import blocks
+from policies import admits
 
 CHART = ROOT / "dist/helm/raftcached"
 # All values of the first chart. `helm upgrade --reuse-values` adds none to them.
@@ -22,6 +24,15 @@ FIRST_VALUES = {
     "certificates": False,
     "agents": True,
 }
+PAGE = {name: yaml.safe_load(text) for name, text in blocks(ROOT / "docs/helm.md").items()}
+
+
+def stated(values: Manifest) -> Manifest:
+    """Adds the values of a new release that the chart demands without a cluster."""
+    if "raftcached" in values:
+        return values | {"raftcached": stated(values["raftcached"])}
+    own = {"secret": "", "intermediateCA": True} if values.get("certificates") else {}
+    return PAGE["stated"] | own | values
 
 
 def helm(
@@ -29,7 +40,7 @@ def helm(
 ) -> subprocess.CompletedProcess[str]:
     command = ["helm", "template", release, str(chart), "--values", "-", *options]
     return subprocess.run(
-        command, input=json.dumps(values), check=False, capture_output=True, text=True
+        command, input=json.dumps(stated(values)), check=False, capture_output=True, text=True
     )
 
 
@@ -43,6 +54,16 @@ def render(
     if ended.returncode:
         raise RuntimeError(f"{values}: {ended.stderr}")
     return [each for each in yaml.safe_load_all(ended.stdout) if each]
+
+
+def from_manifests(variants: str = "") -> list[Manifest]:
+    """The manifests without the label and the names that keep them off an older installation."""
+    text = json.dumps(load("raftcached.yaml", variants) + load("agents.yaml", variants))
+    objects: list[Manifest] = json.loads(text.replace(', "raftcached-peers": "tls"', ""))
+    for each in objects:
+        if each["kind"] == "NetworkPolicy":
+            each["metadata"]["name"] = each["metadata"]["labels"]["app"]
+    return objects
 
 
 def workloads(objects: list[Manifest]) -> tuple[Manifest, Manifest]:
@@ -81,6 +102,8 @@ def check_chart() -> None:
     lint = subprocess.run(command, check=False, capture_output=True, text=True)
     REPORT.check("chart: helm lint", lint.returncode == 0, lint.stdout.splitlines()[-1:])
     check_manifests()
+    check_unstated()
+    check_other_clients()
     check_shards()
     check_redis()
     check_usual_values()
@@ -103,13 +126,39 @@ def check_manifests() -> None:
             "priorityClassName": "raftcached",
             "agentTolerations": [{"operator": "Exists"}],
         },
-        "disks": {"disk": "4Gi"},
-        "secret": {"secret": "raftcached"},
-        "disks certificates": {"disk": "4Gi", "certificates": True},
+        "diskless": {"disk": "none"},
+        "certificates": {"certificates": True},
     }
     for variants, values in cases.items():
-        manifests = load("raftcached.yaml", variants) + load("agents.yaml", variants)
-        expect(f"{values} is as the manifests", manifests, render(values))
+        expect(f"{values} is as the manifests", from_manifests(variants), render(values))
+
+
+def check_unstated() -> None:
+    """Without a cluster, the chart must ask for each choice. defaults.py checks it with one."""
+    cases: list[tuple[Manifest, str]] = [
+        ({"disk": ""}, "disk=4Gi"),
+        ({"disk": "", "memory": 2048}, "disk=9Gi"),
+        ({"secret": ""}, "secret=SECRET"),
+        ({"networkPolicy": {}}, "networkPolicy.clients=namespace"),
+        ({"spread": ""}, "spread=required"),
+        (PAGE["peers"] | {"intermediateCA": None}, "intermediateCA=true"),
+    ]
+    for values, remedy in cases:
+        ended = helm(values, CHART, "raftcached")
+        holds = f"for a new release, set {remedy} " in ended.stderr
+        REPORT.check(f"chart: without a cluster, it asks for {remedy}", holds, ended.returncode)
+
+
+def check_other_clients() -> None:
+    found = render(PAGE["clients"])
+    for workload in workloads(found):
+        pod = workload["template"]["metadata"]["labels"]
+        admitted = [
+            name
+            for name in ("shop", "other")
+            if admits(found, pod, "memcached", {}, {"kubernetes.io/metadata.name": name})
+        ]
+        expect(f"extraClients admits one namespace to {pod['app']}", ["shop"], admitted)
 
 
 def check_shards() -> None:
@@ -150,7 +199,7 @@ def check_usual_values() -> None:
         "podAnnotations": {"prometheus.io/scrape": "false"},
         "topologySpreadConstraints": spread,
     }
-    expected = load("raftcached.yaml", "disks") + load("agents.yaml")
+    expected = from_manifests()
     nodes, agents = workloads(expected)
     nodes["volumeClaimTemplates"][0]["spec"]["storageClassName"] = "fast"
     nodes["template"]["spec"]["topologySpreadConstraints"] = spread
@@ -224,6 +273,8 @@ def check_refusals() -> None:
         ({"backup": {"keep": 0}}, "keep"),
         ({"disk": "4GB"}, "disk"),
         ({"secret": "raftcached", "certificates": True}, "exclude each other"),
+        ({"insecurePeers": True}, "insecurePeers excludes"),
+        ({"networkPolicy": {"clients": "all"}}, "clients"),
         ({"fullnameOverride": "x" * 46, "shards": 2}, "52 characters"),
         ({"storageclass": "fast"}, "storageclass"),
     ]
@@ -237,7 +288,7 @@ def check_refusals() -> None:
 def check_subchart(parent: pathlib.Path) -> None:
     """Names and global values. page.py checks the name of a subchart that is already installed."""
     (parent / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n")
-    said = helm({}, parent, "shop").stderr
+    said = helm({"raftcached": {}}, parent, "shop").stderr
     remedies = ("raftcached.fullnameOverride=shop ", "raftcached.fullnameOverride=shop-raftcached")
     holds = all(each in said for each in remedies)
     REPORT.check("chart: a subchart without a cluster asks for its name", holds, remedies)

@@ -10,12 +10,10 @@ import shutil
 import tempfile
 
 import yaml
-from chart import CHART, FIRST_VALUES, expect, render, workloads
+from chart import CHART, FIRST_VALUES, PAGE, expect, render, workloads
 from kubelet import ROOT, Manifest
 from manifests import REPORT, check_admission, check_schema
-from pages import blocks
 
-PAGE = {name: yaml.safe_load(text) for name, text in blocks(ROOT / "docs/helm.md").items()}
 BARE = {"auth": {"enabled": True, "existingPasswordSecret": "bare"}}
 EVERYTHING: Manifest = PAGE["production"] | PAGE["peers"] | BARE | {"shards": 2}
 
@@ -35,11 +33,11 @@ def check_platform() -> None:
         REPORT.skip("platform", "helm is not installed")
         return
     objects = render(EVERYTHING)
-    custom = ("Certificate", "PodMonitor", "PrometheusRule")
+    custom = ("Certificate", "Issuer", "PodMonitor", "PrometheusRule")
     check_schema("docs/helm.md", [each for each in objects if each["kind"] not in custom], "1.25")
     job = only("CronJob", objects)
-    policies = [each for each in objects if each["kind"] == "NetworkPolicy"]
-    check_admission([*policies, job | job["spec"]["jobTemplate"]])
+    nodes = [each for each in objects if each["kind"] in ("NetworkPolicy", "StatefulSet")]
+    check_admission([*nodes, job | job["spec"]["jobTemplate"]])
     with tempfile.TemporaryDirectory() as directory:
         copy = shutil.copytree(CHART, pathlib.Path(directory, "raftcached"))
         (copy / "values.yaml").write_text(json.dumps(FIRST_VALUES))

@@ -203,7 +203,7 @@ class Cluster:
 
 
 def in_memory(cluster: Cluster) -> None:
-    """Checks the plain manifest."""
+    """Checks the manifest without disks."""
     nodes = cluster.nodes
     # With few items, a new node would be ready even if its probe did not wait for them.
     with socket.create_connection(cluster.endpoints("raftcached")[0]) as client:
@@ -297,17 +297,17 @@ def main(chosen: list[str]) -> int:
         "memory": check_memory,
         "policy": check_policy,
         "probes": check_probes,
-        "ipv4": lambda: play("IPv4", (4,), load("raftcached.yaml") + agents, in_memory),
+        "ipv4": lambda: play("IPv4", (4,), load("raftcached.yaml", "diskless") + agents, in_memory),
         "ipv6": lambda: play(
             "IPv6, disks, certificates",
             (6,),
-            load("raftcached.yaml", "disks certificates") + sidecar,
+            load("raftcached.yaml", "certificates") + sidecar,
             on_disks,
         ),
         "dual": lambda: play(
             "IPv4 and IPv6, secret",
             (4, 6),
-            load("raftcached.yaml", "secret") + load("agents.yaml", "secret"),
+            load("raftcached.yaml") + agents,
             dual_stack,
         ),
     }

@@ -37,6 +37,7 @@ API_SERVER = f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --token-aut
     --advertise-address=10.244.0.1 --service-cluster-ip-range=10.96.0.0/16
     --tls-cert-file={CERTIFICATE} --tls-private-key-file={KEY} --service-account-issuer={SERVER}
     --service-account-key-file={KEY} --service-account-signing-key-file={KEY}
+    --authorization-mode=RBAC --enable-admission-plugins=PodNodeSelector
     --disable-admission-plugins=ServiceAccount,TaintNodesByCondition
     --feature-gates=TranslateStreamCloseWebsocketRequests=false"""
 CLIENT = f"--kubeconfig={CONFIG} --leader-elect=false --secure-port=0"

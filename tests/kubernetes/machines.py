@@ -12,7 +12,7 @@ from kubelet import Manifest, Pod, Surroundings
 from terminal import PORT
 
 MACHINES = 3
-DISKS = 20
+DISKS = 40
 POLL_S = 0.2
 
 

@@ -9,20 +9,23 @@ import kubernetes_validate
 import yaml
 from cluster import Report
 from kubelet import ROOT, Manifest, mebibytes
+from policies import CLOSED, admits, open_ports
 
 MANIFESTS = ROOT / "dist/kubernetes"
 # The memory that docs/guarantees.md allows for clients that send or read slowly.
 CLIENTS_MIB = 256
+# The marks of the lines that a variant deletes.
+DELETED = {"certificates": "secret", "diskless": "disks"}
 REPORT = Report()
 
 
 def load(name: str, variants: str = "") -> list[Manifest]:
-    """The objects of a manifest, with `variants` turned on as by the `sed` in its comment."""
+    """The objects of a manifest, with `variants` turned on as by the `sed` of the manual."""
     text = (MANIFESTS / name).read_text()
     for variant in variants.split():
         text = text.replace(f"#{variant} ", "")
-        if variant in ("certificates", "secret"):
-            text = re.sub(".*INSECURE_PEERS.*\n", "", text)
+        if deleted := DELETED.get(variant):
+            text = re.sub(f".*#{deleted}\n", "", text)
     return [each for each in yaml.safe_load_all(text) if each]
 
 
@@ -38,7 +41,7 @@ def check_schemas() -> None:
     """Each variant must fit the oldest Kubernetes that it supports, and the nodes the latest."""
     oldest = ("raftcached", "1.25"), ("agents", "1.25"), ("application", "1.29")
     for name, version in (*oldest, ("raftcached", kubernetes_validate.utils.latest_version())):
-        for variants in ("", "disks certificates", "secret"):
+        for variants in ("", "diskless certificates"):
             check_schema(f"{name}.yaml {variants}".strip(), load(f"{name}.yaml", variants), version)
 
 
@@ -76,20 +79,20 @@ def check_probes() -> None:
 
 
 def check_policy() -> None:
-    """The network policy must let nodes and agents reach the port for peers."""
-    check_admission(load("raftcached.yaml") + load("agents.yaml") + load("application.yaml"))
+    """The network policies must admit nodes and agents as peers, and no foreign clients."""
+    manifests = load("raftcached.yaml") + load("agents.yaml") + load("application.yaml")
+    check_admission(manifests)
+    for kind in ("StatefulSet", "DaemonSet"):
+        ports = open_ports(manifests, kind)
+        REPORT.check(f"policy: the {kind} is closed, except for metrics", ports == CLOSED, ports)
 
 
 def check_admission(manifests: list[Manifest]) -> None:
-    """Each network policy must admit the pods of all workloads."""
-    for policy in (each for each in manifests if each["kind"] == "NetworkPolicy"):
-        admitted = [
-            source["podSelector"]["matchLabels"].items()
-            for rule in policy["spec"]["ingress"]
-            if {"port": "peers"} in rule["ports"]
-            for source in rule["from"]
-        ]
-        for each in (each for each in manifests if "template" in each["spec"]):
+    """The pods of all workloads must reach the peer port of all nodes."""
+    workloads = [each for each in manifests if "template" in each.get("spec", {})]
+    for nodes in (each for each in workloads if each["kind"] == "StatefulSet"):
+        target = nodes["spec"]["template"]["metadata"]["labels"]
+        for each in workloads:
             labels = each["spec"]["template"]["metadata"]["labels"]
-            admits = any(selector <= labels.items() for selector in admitted)
-            REPORT.check(f"policy: {name_of(policy)} admits {name_of(each)}", admits, labels)
+            holds = admits(manifests, target, "peers", labels)
+            REPORT.check(f"policy: {name_of(nodes)} admits {name_of(each)}", holds, labels)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import subprocess
 
 from authority import Authority
 from cluster import Process, http_get, wait_until
-from control_plane import CONFIG, api
+from control_plane import CONFIG, api, listed
 from kubelet import Manifest
 from network import NAMESPACE, WORK
 from page import WAIT_S, shell
@@ -15,6 +16,7 @@ from prometheus import Prometheus
 
 GROUPS = {
     "Certificate": "cert-manager.io",
+    "Issuer": "cert-manager.io",
     "PodMonitor": "monitoring.coreos.com",
     "PrometheusRule": "monitoring.coreos.com",
 }
@@ -39,10 +41,49 @@ def specifications(kind: str, selector: str = "") -> list[Manifest]:
     return [each["spec"] for each in api(f"{path}?labelSelector={selector}")["items"]]
 
 
-def issue_certificates(issuer: str, authority: Authority) -> None:
-    """Writes the Secret of each Certificate of an issuer, with a key in SEC 1 as cert-manager's."""
+class Intermediate(Authority):
+    """The CA of a Certificate with `isCA`. A renewal replaces its key, unless that is forbidden."""
+
+    def __init__(self, parent: Authority, spec: Manifest) -> None:
+        self.folder = parent.folder / spec["secretName"]
+        self.folder.mkdir(exist_ok=True)
+        options = ["-CA", str(parent.certificate), "-CAkey", str(parent.key)]
+        # The CA expires before its certificates do, as between two renewals by cert-manager.
+        options += ["-addext", "keyUsage=keyCertSign", "-days", "1"]
+        secret = listed("secrets").get(spec["secretName"])
+        self.key = self.folder / "ca.key"
+        if secret and spec["privateKey"].get("rotationPolicy") == "Never":
+            self.key.write_bytes(base64.b64decode(secret["data"]["tls.key"]))
+        else:
+            shell(f"openssl ecparam -genkey -name prime256v1 -noout -out {self.key}")
+        self.certificate, _ = self.create(spec["commonName"], [*options, "-key", str(self.key)])
+
+
+def store(name: str, files: str) -> None:
+    shell(
+        f"kubectl create secret generic {name} --from-file={files} "
+        "--type=kubernetes.io/tls --dry-run=client --output yaml | kubectl apply -f -"
+    )
+
+
+def issue_certificates(
+    issuer: str, authority: Authority, only: str = "", root: Authority | None = None
+) -> None:
+    """Writes the Secret of each Certificate below an issuer, with a key in SEC 1 as cert-manager's.
+
+    With `only`, it renews the CAs and that one Secret. `root` is the CA above an intermediate.
+    """
+    trusted = f"ca.crt={(root or authority).certificate}"
     for spec in specifications("Certificate"):
-        if spec["issuerRef"]["name"] == issuer:
+        if spec["issuerRef"]["name"] != issuer:
+            continue
+        if spec.get("isCA"):
+            own = Intermediate(authority, spec)
+            store(spec["secretName"], f"tls.crt={own.certificate},tls.key={own.key},{trusted}")
+            for each in api(f"/apis/cert-manager.io/v1/namespaces/{NAMESPACE}/issuers")["items"]:
+                if each["spec"]["ca"]["secretName"] == spec["secretName"]:
+                    issue_certificates(each["metadata"]["name"], own, only, authority)
+        elif only in ("", spec["secretName"]):
             names = [f"DNS:{each}" for each in spec.get("dnsNames", [])]
             names += [f"URI:{each}" for each in spec.get("uris", [])]
             usages = ",".join(USAGES[each] for each in spec.get("usages", USAGES) if each in USAGES)
@@ -50,11 +91,9 @@ def issue_certificates(issuer: str, authority: Authority) -> None:
             subprocess.run(
                 ["openssl", "ec", "-in", key, "-out", key], check=True, capture_output=True
             )
-            files = f"tls.crt={certificate},tls.key={key},ca.crt={authority.certificate}"
-            shell(
-                f"kubectl create secret generic {spec['secretName']} --from-file={files} "
-                "--type=kubernetes.io/tls --dry-run=client --output yaml | kubectl apply -f -"
-            )
+            if root:
+                certificate.write_text(certificate.read_text() + authority.certificate.read_text())
+            store(spec["secretName"], f"tls.crt={certificate},tls.key={key},{trusted}")
 
 
 def scrape_job(monitor: Manifest) -> Manifest:

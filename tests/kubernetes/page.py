@@ -23,6 +23,7 @@ from terminal import serve_exec
 # Kubernetes deletes the pods of a deleted machine after up to 80 seconds.
 WAIT_S = 120
 LINES_SHOWN = 4
+PAGE = ROOT / "docs/kubernetes.md"
 OLD, NEW = "raftcached", "registry.example/raftcached:0.6.0"
 
 
@@ -49,9 +50,9 @@ class Reader:
 
     def __init__(self, machines: Machines) -> None:
         self.machines = machines
-        page = (ROOT / "docs/kubernetes.md").read_text()
+        page = PAGE.read_text()
         self.left = commands_in(page) + re.findall(r"`((?:kubectl|helm|sed) [^`]+)`", page)
-        self.variants: list[str] = []
+        self.apply = ""
         self.client = Client("page", lambda: endpoints("raftcached-agent"))
 
     def take(self, prefix: str) -> str:
@@ -90,8 +91,14 @@ class Reader:
         self.client.acknowledged.clear()
 
     def start(self) -> None:
-        self.type("kubectl create priorityclass", "sed", "kubectl rollout status")
-        assert "session keys" in self.type("kubectl exec raftcached-0 -- raftcached status")
+        """The nodes have no disks, because the next step recovers from their loss."""
+        self.type("raftcached secret", "kubectl create secret", "kubectl create priorityclass")
+        self.apply = self.take("sed")
+        (diskless,) = re.findall(r"add `(\S+)` to the `sed` script", PAGE.read_text())
+        shell(self.apply.replace("sed '", f"sed '{diskless}; "))
+        self.type("kubectl rollout status")
+        assert not listed("persistentvolumeclaims")
+        assert "safe from eviction" in self.type("kubectl exec raftcached-0 -- raftcached status")
         self.expect()
         used = {self.machines.pods[f"raftcached-{n}"].spec["nodeName"] for n in range(3)}
         assert len(used) == MACHINES, used
@@ -112,17 +119,13 @@ class Reader:
             "kubectl create secret generic raftcached-c",
             "kubectl create secret generic raftcached-a",
         )
-        self.variants = [self.take("sed"), self.take("sed")]
-        for line in self.variants:
-            shell(line.replace("#secret", "#certificates"))
+        self.type("sed")
         self.expect()
         assert not any("ca.key" in each["data"] for each in listed("secrets").values())
 
     def start_with_disks_and_the_secret(self) -> None:
         self.clear()
-        self.type("raftcached secret", "kubectl create secret")
-        for line in self.variants:
-            shell(line)
+        shell(self.apply)
         self.expect()
         shell("kubectl delete pod --selector=app=raftcached")
         self.expect()

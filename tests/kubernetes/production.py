@@ -13,11 +13,12 @@ from dataclasses import replace
 import yaml
 from authority import Authority
 from clients import Client
-from cluster import Report, wait_until
-from control_plane import CORE, api, listed
+from cluster import Process, Report, http_get, wait_until
+from control_plane import CORE, api, endpoints, listed
+from defaults import LAST, check_defaults, unpack_the_last_release
 from kubelet import ROOT
 from logins import Login, LoginClient, admissions
-from machines import Machines
+from machines import MACHINES, Machines
 from network import WORK
 from operators import OperatedPrometheus, define_kinds, issue_certificates
 from page import NEW, WAIT_S, pods, shell, show_logs, start_machines
@@ -65,9 +66,57 @@ class PlatformTeam(Operator):
         define_kinds()
         shell("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
         assert "violates PodSecurity" in shell("! kubectl run unrestricted --image=raftcached")
-        self.type("raftcached secret", "kubectl create secret", "(umask", "kubectl create secret")
+        self.type("(umask", "kubectl create secret")
         self.type("kubectl apply", "kubectl create priorityclass")
         issue_certificates("internal", self.authority)
+        shell(
+            "raftcached secret --dir own && kubectl create secret generic own "
+            "--from-file=own/node.secret,own/agent.secret"
+        )
+        self.machines.around.image.add_tag(RELEASED, pathlib.Path(os.environ["OLD_BIN"]))
+        unpack_the_last_release()
+
+    def machines_of_nodes(self) -> set[str]:
+        return {
+            pod["spec"]["nodeName"] for pod in listed("pods?labelSelector=app=raftcached").values()
+        }
+
+    def install_on_one_worker(self) -> None:
+        taint = "kubectl taint node machine-1 machine-2 node-role.kubernetes.io/control-plane"
+        shell(f"{taint}:NoSchedule")
+        shell(f"helm install raftcached {CHART} --wait")
+        assert self.machines_of_nodes() == {"machine-0"}
+        shell(f"{taint}-")
+        self.login.password, self.login.is_sasl, self.login.tls = "", False, None
+        self.expect()
+
+    def refuse_an_agent_without_the_secret(self) -> None:
+        node, _ = endpoints("raftcached")[0]
+        agent = Process("stranger", ["raftcached", "agent", "--cluster", f"{node}:21211"], WORK)
+        agent.start()
+        line = "the peer requires mutual TLS"
+        wait_until(line, lambda: line in agent.log.read_text(), WAIT_S)
+        agent.kill()
+
+    def keep_the_secret_of_nodes_from_agents(self) -> None:
+        files = "sh -c 'ls -A /secret; ls /nodes 2>&- || true'"
+        assert shell(f"kubectl exec daemonset/raftcached-agent -- {files}") == "agent.secret\n"
+
+    def keep_the_items_and_spread_when_all_pods_die(self) -> None:
+        old = pods("raftcached").keys()
+        self.machines.held.update(f"raftcached-{n}" for n in range(3))
+        for name in self.machines.held:
+            self.machines.pods[name].delete(grace_s=0)
+        wait_until("the pods are gone", lambda: not old & pods("raftcached").keys(), WAIT_S)
+        self.machines.held.clear()
+        self.expect()
+        assert len(self.machines_of_nodes()) == MACHINES
+
+    def take_over_the_generated_secret(self) -> None:
+        self.type("(umask", "(umask", "kubectl create secret generic raftcached ")
+        self.roll_out(self.take("helm upgrade"))
+        self.expect()
+        assert "raftcached-peers" not in json.dumps(listed("pods"))
 
     def install_with_sasl_and_tls(self) -> None:
         """The last machine is tainted and full, and must get an agent all the same."""
@@ -83,7 +132,7 @@ class PlatformTeam(Operator):
         self.login.is_sasl, self.login.tls = True, self.trust()
         self.expect()
         assert "filler" not in listed("pods")
-        assert "session keys  256 MiB" in shell("kubectl exec raftcached-0 -- raftcached status")
+        assert "B of 256 MiB" in shell("kubectl exec raftcached-0 -- raftcached status")
         shell("kubectl taint node machine-2 team-")
 
     def refuse_other_clients(self) -> None:
@@ -116,7 +165,7 @@ class PlatformTeam(Operator):
     def rotate_the_password_and_the_certificate(self) -> None:
         """One connection stays open throughout."""
         self.client.fetch("page:0")
-        old, update = self.login.password, self.take("kubectl create secret")
+        old, update = self.login.password, self.take("kubectl create secret generic raftcached-u")
         self.type("echo")
         shell(update)
         self.login.password = shell("tail -n 1 users | cut -d: -f2").strip()
@@ -172,21 +221,50 @@ class PlatformTeam(Operator):
         self.expect()
         assert admissions(replace(self.login, tls=self.trust())) == {False}
 
+    def lose_the_leader_after_a_renewal_of_the_ca(self) -> None:
+        """The CA has a new key, and only the certificate of one follower has followed."""
+        nodes = {name: self.machines.pods[name] for name in (f"raftcached-{n}" for n in range(3))}
+        (leader,) = (
+            name
+            for name, pod in nodes.items()
+            if b'is_leader{shard="0"} 1' in http_get(f"http://{pod.addresses[0]}:31212/metrics")[1]
+        )
+        follower = min(nodes.keys() - {leader})
+        renewed = Authority(WORK / "renewed-peers")
+        issue_certificates("raftcached-peers", renewed, only=f"{follower}-peer")
+        log = nodes[follower].containers[0].log
+        line = "new certificates loaded for connections to peers"
+        wait_until(line, lambda: line in log.read_text(), WAIT_S)
+        assert "peers will refuse this node" not in log.read_text()
+        self.machines.held.add(leader)
+        nodes.pop(leader).delete(grace_s=0)
+        health = ["env", "--unset=RAFTCACHED_HEALTH_EXCLUDE", "raftcached", "health"]
+        wait_until("the leader's pod is gone", lambda: len(endpoints("raftcached")) < 3, WAIT_S)
+        wait_until(
+            "the other two nodes store items",
+            lambda: all(pod.containers[0].execute(health, WAIT_S) for pod in nodes.values()),
+            WAIT_S,
+        )
+        self.machines.held.clear()
+        self.expect()
+
     def add_a_second_bare_password(self) -> None:
         api(f"{CORE}/secrets/bare", "PATCH", {"stringData": {"second-password": "next"}})
         self.roll_out(self.take("kubectl rollout restart"))
         self.expect()
         assert admissions(replace(self.login, password="next")) == {True}
 
-    def install_the_last_release(self) -> None:
-        """The nodes have no disks, so only a correct update keeps the items."""
-        self.machines.around.image.add_tag(RELEASED, pathlib.Path(os.environ["OLD_BIN"]))
-        shell(f"mkdir -p last && git -C {ROOT} archive $OLD_COMMIT:dist/helm | tar -x -C last")
-        values = f"image={RELEASED},secret=raftcached,backup.schedule=@daily,backup.disk=1Gi"
-        shell(f"helm install raftcached last/raftcached --set {values}")
+    def install_the_last_release(
+        self, values: str = "backup.schedule=@daily,backup.disk=1Gi"
+    ) -> None:
+        """Without disks, only a correct update keeps the items."""
+        shell(f"helm install raftcached {LAST} --set image={RELEASED},{values}")
         self.login.password, self.login.is_sasl, self.login.tls = "", False, None
         self.expect(image=RELEASED, agent_image=RELEASED)
         assert "0.5.0" in shell("kubectl exec raftcached-0 -- raftcached --version")
+
+    def install_the_last_release_with_disks_and_a_secret(self) -> None:
+        self.install_the_last_release("disk=4Gi,secret=own")
 
     def upgrade_nodes_under_load(self, command: str, image: str = NEW) -> None:
         load = self.new_client(f"load-{uuid.uuid4()}")
@@ -201,7 +279,7 @@ class PlatformTeam(Operator):
         self.roll_out("helm rollback raftcached")
 
     def upgrade_with_new_defaults_and_roll_back(self) -> None:
-        self.upgrade_nodes_under_load(f"helm upgrade raftcached {CHART} --set secret=raftcached")
+        self.upgrade_nodes_under_load(f"helm upgrade raftcached {CHART}")
         self.roll_out("helm rollback raftcached 1")
         self.expect(image=RELEASED, agent_image=RELEASED)
 
@@ -227,6 +305,13 @@ class PlatformTeam(Operator):
 def main(chosen: list[str]) -> int:
     team, report = PlatformTeam(start_machines()), Report()
     parts = {
+        "new": [
+            team.install_on_one_worker,
+            team.refuse_an_agent_without_the_secret,
+            team.keep_the_secret_of_nodes_from_agents,
+            team.keep_the_items_and_spread_when_all_pods_die,
+            team.take_over_the_generated_secret,
+        ],
         "sasl": [
             team.install_with_sasl_and_tls,
             team.refuse_other_clients,
@@ -241,6 +326,7 @@ def main(chosen: list[str]) -> int:
             team.install_with_a_text_password_and_client_certificates,
             team.refuse_other_clients,
             team.restore_what_the_cron_job_saved,
+            team.lose_the_leader_after_a_renewal_of_the_ca,
             team.add_a_second_bare_password,
             team.update_while_a_pod_is_down,
         ],
@@ -251,13 +337,22 @@ def main(chosen: list[str]) -> int:
             team.upgrade_with_reused_values,
             team.add_passwords_and_tls_to_reused_values,
         ],
+        "upgrade-with-disks": [
+            team.install_the_last_release_with_disks_and_a_secret,
+            team.upgrade_with_new_defaults_and_roll_back,
+            team.upgrade_with_reused_values,
+        ],
     }
+    chosen = chosen or [*parts, "defaults"]
     steps = [team.prepare_a_restricted_namespace]
-    for name in chosen or parts:
-        steps += [*parts[name], team.uninstall]
-    if {"sasl", "text"} <= set(chosen or parts):
+    for name in chosen:
+        if name != "defaults":
+            steps += [*parts[name], team.uninstall]
+    if {"new", "sasl", "text"} <= set(chosen):
         steps.append(team.account_for_all_commands)
     report.check_steps("helm", steps, show_logs)
+    if "defaults" in chosen:
+        check_defaults(report)
     return int(report.finish())
 
 

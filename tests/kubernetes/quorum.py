@@ -23,6 +23,7 @@ LAYOUTS = {
     "two zones": ([(LARGE, "a"), (SMALL, "b"), (SMALL, "b")], 2),
     "three zones": ([(LARGE, "a"), (LARGE, "a"), (LARGE, "a"), (SMALL, "b"), (SMALL, "c")], 3),
 }
+STATED = "disk=4Gi,secret=raftcached,networkPolicy.clients=namespace,spread=required"
 REPORT = Report()
 
 
@@ -56,7 +57,7 @@ def check_placement(title: str) -> None:
 def check_pod_security() -> None:
     shell("kubectl create namespace restricted")
     shell("kubectl label namespace restricted pod-security.kubernetes.io/warn=restricted")
-    chart = f"helm template r {CHART} --set backup.schedule=@daily,backup.disk=1Gi"
+    chart = f"helm template r {CHART} --set backup.schedule=@daily,backup.disk=1Gi,{STATED}"
     for source in ("cat dist/kubernetes/*.yaml", chart):
         apply = "kubectl apply --namespace restricted --dry-run=server --warnings-as-errors -f -"
         status, said = subprocess.getstatusoutput(f"{source} | {apply} > /dev/null")
@@ -72,7 +73,10 @@ def check_older_subchart() -> None:
     values = "--namespace old --set raftcached.agents=false,raftcached.disk=1Gi"
     shell(f"helm install shop shop --create-namespace {values}")
     shell(f"rm -r shop/charts/raftcached && cp -r {CHART} shop/charts")
-    for remedy in ("fullnameOverride=shop", "allowSmallDisk=true"):
+    kept = (
+        "insecurePeers=true,raftcached.networkPolicy.clients=anywhere,raftcached.spread=preferred"
+    )
+    for remedy in ("fullnameOverride=shop", kept, "allowSmallDisk=true"):
         status, said = subprocess.getstatusoutput(f"helm template shop shop {values}")
         REPORT.check(f"rendering asks for {remedy}", bool(status) and remedy in said, status)
         values += f",raftcached.{remedy}" * (remedy in said)
@@ -91,11 +95,11 @@ class Operator(Reader):
         return Client(name, lambda: endpoints("raftcached-agent"))
 
     def install(self) -> None:
-        shell(f"helm install raftcached {CHART}")
+        shell(f"helm install raftcached {CHART} --set disk=none")
         self.expect()
 
     def install_with_disks(self) -> None:
-        shell(f"helm install raftcached {CHART} --set disk=4Gi")
+        shell(f"helm install raftcached {CHART}")
         self.expect()
 
     def update_while_a_pod_is_down(self) -> None:

@@ -3,11 +3,12 @@
 # pods are replaced, upgraded, and end at the same moment.
 #
 # usage: tests/kubernetes/run.sh [CHECK...]
-#        tests/kubernetes/run.sh page | quorum | production [sasl | text | upgrade]...
+#        tests/kubernetes/run.sh page | quorum | production [PART...]
 #
 # `page` types the commands of docs/kubernetes.md against a real control plane, which micromamba
 # installs. `quorum` checks there that the scheduler and updates keep the quorum. `production`
-# follows docs/helm.md there, and builds the last release unless RAFTCACHED_RELEASES has it.
+# follows docs/helm.md there, and builds the last release unless RAFTCACHED_RELEASES has it. Its
+# parts are new, sasl, text, upgrade, upgrade-with-disks and defaults.
 # These three take minutes, and are not among the default checks.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root,

@@ -1,3 +1,6 @@
+# An upgrade keeps what is installed for disk, secret, intermediateCA, networkPolicy.clients and spread, unless
+# you set them. Without access to the cluster, as under Argo CD, they must be set: see docs/helm.md.
+
 # Image of the nodes and agents, with its registry and tag. The Dockerfile of the repository builds it.
 image: raftcached
 
@@ -16,11 +19,11 @@ memory: 512
 
 # Shares of `memory` for keys with a prefix, as for --reserve, such as ["memc.sess.key.=25%"].
 reserve: []
-# The share for the keys of known session stores, as for --session-reserve, such as "50%".
+# The share for the keys of known session stores, as for --session-reserve. Most sites need none.
 sessionReserve: ""
 
-# Size of each node's disk, such as 4Gi: four times `memory` plus 128Mi. Without disks, all items are
-# lost when all pods end. Choose before the first start: Kubernetes cannot change this value later.
+# Size of each node's disk, which Kubernetes cannot change later. Default: four times `memory` plus 128Mi,
+# and at least 4Gi. With "none", all items are lost when all pods end.
 disk: ""
 
 # Whether a disk below three times `memory` is accepted, for a release that already has one. It may fill up.
@@ -29,14 +32,29 @@ allowSmallDisk: false
 # Storage class of the disks; "-" is the empty class. Default: global.storageClass, or the cluster's.
 storageClass: ""
 
-# Name of a Secret with node.secret and agent.secret from `raftcached secret`, which turns on mutual TLS.
-# Each pod mounts only its own file. Choose before the first start: nodes with and without TLS do not talk.
+# Name of a Secret with node.secret and agent.secret from `raftcached secret`, for mutual TLS between nodes
+# and agents. Each pod mounts only its own file. Default: the chart generates the Secret NAME-peers.
 secret: ""
+# States that the installed nodes run without TLS. A new release refuses it.
+insecurePeers: false
 
 # Instead of `secret`: per-node certificates from the Secrets NAME-certificates and NAME-agent-certificate.
 certificates: false
 # With `certificates`: a CA issuer of cert-manager that issues them instead, such as {name: peers}.
 issuerRef: {}
+# Whether issuerRef signs a CA for this release, whose key outlasts all renewals. Default: true.
+intermediateCA: null
+
+# Who reaches the client ports of nodes and agents. Metrics are open to all namespaces.
+networkPolicy:
+  # namespace (the default) admits the pods of the release's namespace and extraClients; or anywhere.
+  clients: ""
+  # Peers of a NetworkPolicy, such as [{namespaceSelector: {matchLabels: {team: shop}}}].
+  extraClients: []
+
+# required (the default): nodes share a machine only if there are fewer machines than nodes, and a pod waits
+# for room. preferred: they also share one if the others are full.
+spread: ""
 
 # Passwords for the clients of nodes and agents: see docs/helm.md. Set one of the three sources.
 auth:
@@ -94,7 +112,7 @@ redis: false
 quorumWaitSeconds: 3600
 
 backup:
-  # When a CronJob saves all items, such as "0 3 * * *". Default: never.
+  # When a CronJob saves all items, such as "*/5 * * * *": sessions are short. Default: never.
   schedule: ""
   # Number of files to keep.
   keep: 7

@@ -6,9 +6,10 @@
 {{- $values := (first .).Values -}}
 {{- $base := include "raftcached.name" (first .) -}}
 {{- $shard := last . -}}
-{{- if $values.certificates }}
+{{- $trust := include "raftcached.peer-trust" (first .) | fromJson -}}
+{{- if eq $trust.kind "certificates" }}
 {{- $own := empty $shard | ternary "agent" "$(RAFTCACHED_NAME)" }}
-{{- $authority := empty $values.issuerRef | ternary "ca" (print $own ".ca") }}
+{{- $authority := or $trust.hasIntermediate (not $values.issuerRef) | ternary "ca" (print $own ".ca") }}
 env:
   - {name: RAFTCACHED_PEER_CA, value: /certificates/{{ $authority }}.crt}
   - {name: RAFTCACHED_PEER_CERT, value: /certificates/{{ $own }}.crt}
@@ -21,6 +22,11 @@ volumes:
     projected:
       defaultMode: 0440
       sources:
+        {{- if $trust.hasIntermediate }}
+        - secret:
+            name: {{ $base }}-peer-ca
+            items: [{key: tls.crt, path: ca.crt}]
+        {{- end }}
         {{- /* Spare sources let `replicas` grow to nine without a restart. */}}
         {{- range until (empty $shard | ternary 1 (int (max 9 $values.replicas))) }}
         {{- $file := empty $shard | ternary "agent" (printf "%s-%d" $shard .) }}
@@ -28,7 +34,9 @@ volumes:
             name: {{ empty $shard | ternary (print $base "-agent") $file }}-peer
             optional: {{ ge . (int (max 1 (min 3 $values.replicas))) }}
             items:
+              {{- if not $trust.hasIntermediate }}
               - {key: ca.crt, path: {{ $file }}.ca.crt}
+              {{- end }}
               - {key: tls.crt, path: {{ $file }}.crt}
               - {key: tls.key, path: {{ $file }}.key}
         {{- end }}
@@ -37,7 +45,7 @@ volumes:
       secretName: {{ $base }}-{{ empty $shard | ternary "agent-certificate" "certificates" }}
       defaultMode: 0440
     {{- end }}
-{{- else if $values.secret }}
+{{- else if eq $trust.kind "secret" }}
 {{- /* An agent gets only its own key, because the holder of node.secret can be any node. */}}
 {{- $file := empty $shard | ternary "agent.secret" "node.secret" }}
 env:
@@ -47,9 +55,24 @@ volumeMounts:
 volumes:
   - name: secret
     secret:
-      secretName: {{ quote $values.secret }}
+      secretName: {{ quote $trust.secret }}
       defaultMode: 0440
       items: [{key: {{ $file }}, path: {{ $file }}}]
+{{- else if eq $trust.kind "generated" }}
+{{- /* Of an agent's pod, only raftcached.secret-writer mounts the nodes' secret. */}}
+env:
+  - {name: RAFTCACHED_SECRET_FILE, value: /secret/{{ empty $shard | ternary "agent" "node" }}.secret}
+volumeMounts:
+  - {name: {{ empty $shard | ternary "agent-secret" "generated-secret" }}, mountPath: /secret, readOnly: true}
+volumes:
+  - name: generated-secret
+    secret:
+      secretName: {{ quote $trust.secret }}
+      defaultMode: 0440
+      items: [{key: node.secret, path: node.secret}]
+  {{- if not $shard }}
+  - {name: agent-secret, emptyDir: {medium: Memory}}
+  {{- end }}
 {{- else if $shard }}
 env:
   - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
@@ -165,10 +188,64 @@ pod's image. It is empty if the pod needs none. */}}
 {{- end -}}
 {{- end -}}
 
+{{/* The container that issues an agent's secret from the generated one, because Helm cannot put a URI into
+a certificate. It takes the chart's context and the pod's image, and is empty if the pod needs none. */}}
+{{- define "raftcached.secret-writer" -}}
+{{- $values := (first .).Values -}}
+{{- if eq (include "raftcached.peer-trust" (first .) | fromJson).kind "generated" -}}
+- name: secret
+  image: {{ include "raftcached.image" (list $values (last .)) }}
+  imagePullPolicy: {{ $values.imagePullPolicy | default "IfNotPresent" }}
+  command:
+    - sh
+    - -ec
+    - |
+      umask 077
+      cd /secret
+      rm -rf ca
+      mkdir ca
+      sed -n '/BEGIN CERTIFICATE/,/END CERTIFICATE/p' /nodes/node.secret > ca/ca.crt
+      ln -s /nodes/node.secret ca/ca.key
+      raftcached cert issue agent --agent --days 3650 --dir ca
+      cat ca/agent.crt ca/agent.key ca/ca.crt > agent.secret
+      rm -r ca
+  # With equal requests and limits, a pod keeps its QoS class.
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {cpu: 50m, memory: 64Mi}
+  securityContext:
+    {{- include "raftcached.container-security" (first .) | nindent 4 }}
+  volumeMounts:
+    - {name: generated-secret, mountPath: /nodes, readOnly: true}
+    - {name: agent-secret, mountPath: /secret}
+{{- end -}}
+{{- end -}}
+
+{{/* The ingress rules for clients and for Prometheus, from the chart's context. */}}
+{{- define "raftcached.client-ingress" -}}
+- ports:
+    - {port: memcached}
+    {{- if .Values.redis }}
+    - {port: redis}
+    {{- end }}
+  {{- if eq (include "raftcached.clients" .) "namespace" }}
+  from:
+    - podSelector: {}
+    {{- with (.Values.networkPolicy).extraClients }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+  {{- end }}
+- ports:
+    - {port: metrics}
+{{- end -}}
+
 {{/* Refuses values with which no pod could start, or which would admit the wrong clients. */}}
 {{- define "raftcached.check-access" -}}
 {{- if and .Values.secret .Values.certificates -}}
 {{- fail "secret and certificates exclude each other: set one of them" -}}
+{{- end -}}
+{{- if and .Values.insecurePeers (or .Values.secret .Values.certificates) -}}
+{{- fail "insecurePeers excludes secret and certificates: remove it" -}}
 {{- end -}}
 {{- if and .Values.issuerRef (not .Values.certificates) -}}
 {{- fail "issuerRef issues per-node certificates: also set certificates=true" -}}

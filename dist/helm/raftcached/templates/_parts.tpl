@@ -51,10 +51,10 @@ a change of `replicas` above three restarts no node. */}}
 {{- merge (last .) ($values.podLabels | default dict) ($values.commonLabels | default dict) | toJson -}}
 {{- end -}}
 
-{{/* The metadata of a pod, from the values and the labels that selectors need. */}}
+{{/* The metadata of a pod, from the values, its init containers and the labels that selectors need. */}}
 {{- define "raftcached.pod-metadata" -}}
 {{- $own := dict "prometheus.io/scrape" "true" "prometheus.io/port" "31212" -}}
-{{- if and ((first .).auth).enabled ((first .).auth).existingPasswordSecret -}}
+{{- if index . 1 -}}
 {{- /* Beside an init container, each `kubectl exec` would print a line before the verdict. */ -}}
 {{- $container := hasKey (last .) "raftcached-agent" | ternary "agent" "raftcached" -}}
 {{- $_ := set $own "kubectl.kubernetes.io/default-container" $container -}}
@@ -141,7 +141,7 @@ ignores the global class, because Kubernetes refuses to change it. */}}
 
 {{/* A quantity of Kubernetes, such as 4Gi or 1.5G, in MiB. */}}
 {{- define "raftcached.mebibytes" -}}
-{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $units := dict "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
 {{- $number := regexFind "^[0-9.]+" . -}}
 {{- divf (mulf $number (get $units (trimPrefix $number .))) 1048576 | int64 -}}
 {{- end -}}
@@ -179,12 +179,14 @@ ignores the global class, because Kubernetes refuses to change it. */}}
 {{- fail (printf "%s has more than the 52 characters that a StatefulSet may have: set fullnameOverride" $longest) -}}
 {{- end -}}
 {{- include "raftcached.check-access" . -}}
+{{- include "raftcached.check-choices" . -}}
 {{- /* A release that already runs with this memory stays upgradable, and an expanded volume counts. */ -}}
 {{- $memory := int .Values.memory -}}
 {{- $running := toJson (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
-{{- if and .Values.disk (not .Values.allowSmallDisk) (not (contains (printf `"RAFTCACHED_MEMORY_LIMIT","value":"%d"` $memory) $running)) -}}
+{{- $size := include "raftcached.disk" . -}}
+{{- if and $size (not .Values.allowSmallDisk) (not (contains (printf `"RAFTCACHED_MEMORY_LIMIT","value":"%d"` $memory) $running)) -}}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) -}}
-{{- $disk := dig "spec" "resources" "requests" "storage" .Values.disk $claim -}}
+{{- $disk := dig "spec" "resources" "requests" "storage" $size $claim -}}
 {{- /* Two snapshots, the log between them, and two segments: see docs/design/disks.md. */ -}}
 {{- $needed := add (mul 3 $memory) 128 -}}
 {{- if lt (int64 (include "raftcached.mebibytes" $disk)) $needed -}}

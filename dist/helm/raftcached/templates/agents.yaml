@@ -2,6 +2,7 @@
 {{- $base := include "raftcached.name" . }}
 {{- $access := include "raftcached.access" (list . "") | fromYaml }}
 {{- $image := .Values.agentImage | default .Values.image }}
+{{- $init := compact (list (include "raftcached.secret-writer" (list $ $image)) (include "raftcached.password-writer" (list $ $image))) }}
 {{- $name := printf "%s-agent" $base -}}
 apiVersion: v1
 kind: Service
@@ -16,6 +17,21 @@ spec:
     {{- if .Values.redis }}
     - {name: redis, port: 6379, targetPort: redis}
     {{- end }}
+{{- /* Policies add up, so one that admits everybody would undo the user's own. */}}
+{{- if eq (include "raftcached.clients" .) "namespace" }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+  labels: {{ include "raftcached.labels" (list $ $name) }}
+spec:
+  podSelector:
+    matchLabels: {app: {{ $name }}}
+  policyTypes: [Ingress]
+  ingress:
+    {{- include "raftcached.client-ingress" . | nindent 4 }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -30,16 +46,16 @@ spec:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   template:
     metadata:
-      {{- include "raftcached.pod-metadata" (list .Values (dict "app" $name "raftcached-agent" "true")) | nindent 6 }}
+      {{- include "raftcached.pod-metadata" (list .Values $init (dict "app" $name "raftcached-agent" "true")) | nindent 6 }}
     spec:
       {{- $own := dict "nodeSelector" .Values.agentNodeSelector "tolerations" .Values.agentTolerations "affinity" .Values.agentAffinity }}
       {{- $_ := set $own "priorityClassName" .Values.agentPriorityClassName }}
       {{- include "raftcached.pod-fields" (list .Values $own) | nindent 6 }}
       securityContext:
         {{- include "raftcached.pod-security" (list $ false) | nindent 8 }}
-      {{- with include "raftcached.password-writer" (list $ $image) }}
+      {{- with $init }}
       initContainers:
-        {{- nindent 8 . }}
+        {{- join "\n" . | nindent 8 }}
       {{- end }}
       containers:
         - name: agent

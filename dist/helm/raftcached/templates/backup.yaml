@@ -52,6 +52,12 @@ spec:
   {{- include "raftcached.pod-fields" (list $values $own) | nindent 2 }}
   securityContext:
     {{- include "raftcached.pod-security" (list .top true) | nindent 4 }}
+  {{- if .hasAgent }}
+  {{- with include "raftcached.secret-writer" (list .top $values.image) }}
+  initContainers:
+    {{- nindent 4 . }}
+  {{- end }}
+  {{- end }}
   containers:
     - name: backup
       image: {{ include "raftcached.image" (list $values $values.image) }}

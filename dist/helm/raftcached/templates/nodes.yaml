@@ -2,6 +2,10 @@
 {{- $base := include "raftcached.name" . -}}
 {{- $name := $base -}}
 {{- $shards := until (int (.Values.shards | default 1)) -}}
+{{- $disk := include "raftcached.disk" . -}}
+{{- $spread := include "raftcached.spread" . -}}
+{{- $ingress := include "raftcached.client-ingress" . -}}
+{{- $init := include "raftcached.password-writer" (list . .Values.image) -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -49,12 +53,7 @@ spec:
     matchLabels: {app: {{ $name }}}
   policyTypes: [Ingress]
   ingress:
-    - ports:
-        - {port: memcached}
-        {{- if $.Values.redis }}
-        - {port: redis}
-        {{- end }}
-        - {port: metrics}
+    {{- $ingress | nindent 4 }}
     - ports:
         - {port: peers}
       from:
@@ -89,7 +88,7 @@ spec:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      {{- include "raftcached.pod-metadata" (list $.Values (dict "app" $name)) | nindent 6 }}
+      {{- include "raftcached.pod-metadata" (list $.Values $init (dict "app" $name)) | nindent 6 }}
     spec:
       topologySpreadConstraints:
         {{- with $.Values.topologySpreadConstraints }}
@@ -97,7 +96,12 @@ spec:
         {{- else }}
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
+          {{- if eq $spread "required" }}
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          {{- else }}
           whenUnsatisfiable: ScheduleAnyway
+          {{- end }}
           labelSelector:
             matchLabels: {app: {{ $name }}}
         {{- end }}
@@ -110,7 +114,7 @@ spec:
       {{- include "raftcached.pod-fields" (list $.Values $own) | nindent 6 }}
       securityContext:
         {{- include "raftcached.pod-security" (list $ true) | nindent 8 }}
-      {{- with include "raftcached.password-writer" (list $ $.Values.image) }}
+      {{- with $init }}
       initContainers:
         {{- nindent 8 . }}
       {{- end }}
@@ -143,7 +147,7 @@ spec:
             - {name: RAFTCACHED_RESERVE, value: {{ join "," . | quote }}}
             {{- end }}
             {{- toYaml $access.env | nindent 12 }}
-            {{- if $.Values.disk }}
+            {{- if $disk }}
             - {name: RAFTCACHED_DATA_DIR, value: /data}
             {{- end }}
             {{- with $.Values.extraEnv }}
@@ -213,7 +217,7 @@ spec:
             {{- with concat $access.volumeMounts ($.Values.extraVolumeMounts | default list) }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-            {{- if $.Values.disk }}
+            {{- if $disk }}
             - {name: data, mountPath: /data}
             {{- end }}
       volumes:
@@ -221,7 +225,7 @@ spec:
         {{- with concat $access.volumes ($.Values.extraVolumes | default list) }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-  {{- if $.Values.disk }}
+  {{- if $disk }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -229,6 +233,6 @@ spec:
         {{- with include "raftcached.storage-class" (list $ $name) }}
         storageClassName: {{ . }}
         {{- end }}
-        resources: {requests: {storage: {{ $.Values.disk }}}}
+        resources: {requests: {storage: {{ $disk }}}}
   {{- end }}
 {{- end }}
