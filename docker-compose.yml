@@ -5,9 +5,9 @@
 #   printf 'set k 0 0 5\r\nhello\r\nquit\r\n' | nc 127.0.0.1 11210
 #   docker compose kill n1
 #   printf 'get k\r\nquit\r\n' | nc 127.0.0.1 11210
-#   docker compose start n1                        comes back empty, catches up, takes its place
+#   docker compose start n1                        catches up, and takes its place
 #
-# The nodes themselves are on 11211 to 11213. docker-compose.volumes.yml gives them disks.
+# The nodes themselves are on 11211 to 11213. Their items survive `down`, but not `down --volumes`.
 # The ports are published on loopback: memcached's protocol has no password unless you give it one.
 #
 # Version 1 of Compose, Debian's `docker-compose`, takes the same commands.
@@ -19,8 +19,7 @@ x-node: &node
   # The demonstration kills nodes and must see them stay dead until they are started again. For
   # production say `unless-stopped`.
   restart: "no"
-  # It keeps its items in memory, and needs nothing of the machine but its ports. Only `raftcached member
-  # recover` writes a file, and removes it.
+  # It needs nothing of the machine but its ports and its volume.
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
@@ -38,7 +37,7 @@ x-node: &node
 x-environment: &environment
   RAFTCACHED_JOIN: n1:21211,n2:21211,n3:21211
   RAFTCACHED_BOOTSTRAP_EXPECT: "3"
-  RAFTCACHED_SESSION_RESERVE: 50%
+  RAFTCACHED_DATA_DIR: /data
   RAFTCACHED_ADMIN_LISTEN: 127.0.0.1:31211
   # Peers are on this file's own network, where nobody else is. Across machines, give the nodes
   # node.secret from `raftcached secret` instead, with RAFTCACHED_SECRET_FILE.
@@ -54,6 +53,8 @@ services:
       <<: *environment
       RAFTCACHED_NAME: n1
       RAFTCACHED_PEER_LISTEN: n1:21211
+    volumes:
+      - n1:/data
     ports:
       - "127.0.0.1:${RAFTCACHED_N1_PORT:-11211}:11211"
 
@@ -65,6 +66,8 @@ services:
       <<: *environment
       RAFTCACHED_NAME: n2
       RAFTCACHED_PEER_LISTEN: n2:21211
+    volumes:
+      - n2:/data
     ports:
       - "127.0.0.1:${RAFTCACHED_N2_PORT:-11212}:11211"
 
@@ -76,6 +79,8 @@ services:
       <<: *environment
       RAFTCACHED_NAME: n3
       RAFTCACHED_PEER_LISTEN: n3:21211
+    volumes:
+      - n3:/data
     ports:
       - "127.0.0.1:${RAFTCACHED_N3_PORT:-11213}:11211"
 
@@ -91,3 +96,8 @@ services:
     ports:
       - "127.0.0.1:${RAFTCACHED_AGENT_PORT:-11210}:11211"
       - "127.0.0.1:${RAFTCACHED_CONSOLE_PORT:-31210}:31211"
+
+volumes:
+  n1:
+  n2:
+  n3:

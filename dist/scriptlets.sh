@@ -32,11 +32,13 @@ running() {
 # restarted one after the other.
 print_next_steps() {
     for unit in $(running raftcached); do
-        drain="sudo raftcached drain --strict-quorum-check"
+        drain="sudo raftcached drain"
         if [ "$unit" != raftcached ]; then
             admin=$(sed -n 's/\r$//; s/^ *RAFTCACHED_ADMIN *= *//p' \
                 "/etc/raftcached/${unit#*@}/admin.env" | tail -n 1)
             drain="$drain --admin ${admin:-ADDRESS}"
+        elif [ -n "$(running raftcached | grep @; running raftcached-agent | grep @)" ]; then
+            drain="$drain --admin 127.0.0.1:31211"
         fi
         echo "$unit: this node still runs the old version; on one machine at a time, run:"
         echo "$unit:   $drain && sudo systemctl restart $unit"

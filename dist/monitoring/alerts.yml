@@ -142,20 +142,24 @@ groups:
           runbook: docs/operating/users-are-logged-out.md
 
       - alert: RaftcachedSessionsOutgrowMemory
-        # Memory is nearly full, and sessions fill their reserve, or half of the memory outside any reserve.
+        # Memory is nearly full, and the sessions that came back nearly fill the half in which they are safe.
+        # A cache that rewrites its items counts as such sessions too, so known sessions must fill as much.
+        # Until an upgrade from 0.5 is finished, only a reserve protects sessions.
         expr: >-
           max by (job) (
           memcached_current_bytes / memcached_limit_bytes > 0.9
           and on (job, instance) instance:raftcached_serving:leader
           and on (job, instance) (
-          raftcached_reserve_used_bytes{prefix="session keys"} > 0.9 * raftcached_reserve_size_bytes
+          raftcached_returned_session_bytes > 0.45 * memcached_limit_bytes
+          and raftcached_session_bytes > 0.45 * memcached_limit_bytes
+          or (raftcached_reserve_used_bytes{prefix="session keys"} > 0.9 * raftcached_reserve_size_bytes
           or raftcached_session_bytes - (sum without (prefix) (raftcached_reserve_used_bytes) or 0 * raftcached_session_bytes)
-          > 0.5 * memcached_limit_bytes))
+          > 0.5 * memcached_limit_bytes) unless on (job, instance) raftcached_returned_session_bytes))
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Sessions will soon be evicted: memory is {{ $value | humanizePercentage }} full, and no reserve has room for them"
-          action: "raise --memory-limit, or --session-reserve if other items fill the memory; look for crawlers"
+          summary: "Sessions will soon be evicted: memory is {{ $value | humanizePercentage }} full, and they outgrow their part of it"
+          action: "raise --memory-limit, or add a shard"
           runbook: docs/operating/items-are-evicted.md
 
   - name: raftcached
@@ -250,23 +254,26 @@ groups:
           runbook: docs/operating/disk-full.md
 
       - alert: RaftcachedEvicting
-        # Items that were never read log no user out. If a reserve is in use, evictions of the other keys are expected.
-        # The session reserve does not count, because it may miss some sessions.
+        # Crawlers and caches that turn over log no user out.
+        # Until an upgrade from 0.5 is finished, nodes tell only whether the items were in use.
         expr: >-
-          rate(raftcached_evicted_in_use_total[5m]) > 0
+          rate(raftcached_returned_sessions_evicted_total[5m]) > 0
+          or (rate(raftcached_evicted_in_use_total[5m]) > 0
           unless on (job, instance) raftcached_reserve_used_bytes{prefix!="session keys"} > 0
+          unless on (job, instance) raftcached_returned_session_bytes)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} evicts items that are in use: users may be logged out"
-          action: "raftcached status says whether sessions are among them, and what to do"
+          summary: "{{ $labels.instance }} evicts sessions that are in use: users may be logged out"
+          action: "raftcached status says what to do"
           runbook: docs/operating/items-are-evicted.md
 
       - alert: RaftcachedReserveFull
-        # A cache that holds only sessions exceeds the session reserve without harm.
+        # A cache that holds only sessions exceeds the session reserve without harm, and so does a crawler.
         expr: >-
           raftcached_reserve_used_bytes{prefix!="session keys"} > 0.9 * raftcached_reserve_size_bytes
-          or rate(raftcached_reserve_evictions_total[10m]) > 0
+          or rate(raftcached_reserve_evictions_total{prefix!="session keys"}[10m]) > 0
+          or (rate(raftcached_reserve_evictions_total[10m]) > 0 unless on (job, instance) raftcached_returned_session_bytes)
         for: 5m
         labels: {severity: warning}
         annotations:
