@@ -141,7 +141,7 @@ def start_cluster(binary, folder):
             f"n{i + 1}",
             [binary, "server", "--name", f"n{i + 1}", "-l", "127.0.0.1", "-p", str(clients[i]),
              "--peer-listen", f"127.0.0.1:{peers[i]}", "--admin-listen", f"127.0.0.1:{admins[i]}",
-             "--join", join, "--bootstrap-expect", "3"],
+             "--join", join, "--bootstrap-expect", "3", "--allow-flush"],
             clients[i], folder, admins[i],
         )
         for i in range(3)

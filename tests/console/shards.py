@@ -36,7 +36,7 @@ class Shard(RaftCluster):
 
     def __init__(self, directory: str, first: int) -> None:
         self.names = [f"n{first + node}" for node in range(3)]
-        super().__init__(directory)
+        super().__init__(directory, ["--allow-flush"])
         self.admin = f"{HOST}:{self.admin_ports[0]}"
         self.peers = [f"{HOST}:{port}" for port in self.peer_ports]
 

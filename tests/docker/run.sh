@@ -230,9 +230,9 @@ for one in agent1 app1 agent2 app2 n1 n2 n3; do behind+=("$one=$(compose ps --qu
 on_host shop.py --port "$RAFTCACHED_SHOP_PORT" "${behind[@]}"
 on_host sessions.py --ports "$RAFTCACHED_N1_PORT" "$RAFTCACHED_N2_PORT" "$RAFTCACHED_N3_PORT" \
     --containers "${containers[@]}"
-compose down --timeout 5
+compose down --volumes --timeout 5
 
-files+=(--file docker-compose.volumes.yml --file docker-compose.redis.yml)
+files+=(--file docker-compose.redis.yml)
 type_shown -v "$tomcats"
 compose up -d
 on_host demo.py "${composer[@]}" "${files[@]}"

@@ -180,7 +180,10 @@ class Applications:
 
     def no_drain_crosses(self) -> None:
         pids = "sudo systemctl show --property MainPID --value raftcached raftcached@blog"
-        restarts = (commands("Nodes", "docs/operating/upgrade.md")[1], *self.chapter("Operate it"))
+        plain = commands("Nodes", "docs/operating/upgrade.md")[1]
+        assert "several clusters" in self.n1.type(f"{plain} || true")
+        named = plain.replace("drain", "drain --admin 127.0.0.1:31211")
+        restarts = (named, *self.chapter("Operate it"))
         for own, line in enumerate(restarts):
             self.wait_whole()
             before = self.n1.type(pids).split()

@@ -109,11 +109,13 @@ class Upgrade:
         self.replace_node("n1", self.old, " --allow-downgrades --yes")
 
     def refuse_while_another_node_is_down(self) -> None:
-        _, restart, status = commands("Nodes", PAGE)
+        install, restart, status = commands("Nodes", PAGE)
         n1, pid = self.machines["n1"], "systemctl show --property MainPID raftcached"
         before = n1.type(pid, ROOT_USER)
         self.machines["n3"].type("sudo systemctl stop raftcached")
         n1.until(f"! {status}", "n3 is down")
+        self.copy_package(n1, self.new)
+        n1.type_in_time(install)
         n1.type_in_time(f"{restart}; [ $? = 4 ]")
         assert n1.type(pid, ROOT_USER) == before
         self.machines["n3"].type_in_time("sudo systemctl start raftcached")
@@ -134,10 +136,11 @@ class Upgrade:
             self.wait_version("shop", status, program)
             self.check_clients()
 
-    def find_nothing_to_finish(self) -> None:
+    def finish_the_upgrade(self) -> None:
         (finish,) = commands("Finish or roll back", PAGE)
         n2 = self.machines["n2"]
-        n2.type_in_time(f"{finish} 2>&1 | grep 'there is no upgrade to finish'")
+        n2.until("raftcached status > said && grep finish-upgrade said")
+        n2.type_in_time(finish)
         n2.until("raftcached status > said && ! grep finish-upgrade said")
         self.check_clients()
 
@@ -155,7 +158,7 @@ def main() -> int:
         upgrade.refuse_while_another_node_is_down,
         upgrade.upgrade_the_nodes,
         upgrade.upgrade_the_agent_and_roll_it_back_and_forth,
-        upgrade.find_nothing_to_finish,
+        upgrade.finish_the_upgrade,
     )
     try:
         report.check_steps("upgrade", steps, upgrade.show_logs)

@@ -153,6 +153,21 @@ tests:
           - {labels: '{alertname="RaftcachedEvicting", instance="n1"}', value: 1}
           - {labels: '{alertname="RaftcachedReserveFull", instance="n2"}', value: 1}
 
+  - name: only evicted sessions that came back alert, and no cache or crawler
+    interval: 15s
+    input_series:
+      - {series: 'up{job="raftcached", instance="n1"}', values: "1x60"}
+      - {series: 'raftcached_evicted_in_use_total{instance="n1"}', values: "1+9x60"}
+      - {series: 'raftcached_reserve_evictions_total{instance="n1", prefix="session keys"}', values: "1+9x60"}
+      - {series: 'raftcached_returned_session_bytes{instance="n1"}', values: "10x60"}
+      - {series: 'raftcached_returned_sessions_evicted_total{instance="n1"}', values: "3x60"}
+      - {series: 'raftcached_returned_session_bytes{instance="n2"}', values: "50x60"}
+      - {series: 'raftcached_returned_sessions_evicted_total{instance="n2"}', values: "0+1x60"}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="RaftcachedEvicting", instance="n2"}', value: 1}]
+
   - name: the disk is full, items are evicted, the leader changes often, replicas differ
     interval: 15s
     input_series:

@@ -141,6 +141,23 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{alertname="RaftcachedSessionsOutgrowMemory"}', value: 1}]
 
+  - name: a crawler fills the memory, and later the sessions that came back fill their half
+    interval: 15s
+    input_series:
+      - *leads
+      - *serves
+      - {series: 'memcached_limit_bytes{instance="n1"}', values: "100x40"}
+      - {series: 'memcached_current_bytes{instance="n1"}', values: "95x40"}
+      - {series: 'raftcached_session_bytes{instance="n1"}', values: "95x40"}
+      - {series: 'raftcached_returned_session_bytes{instance="n1"}', values: "30x24 48x16"}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 5m
+        exp_samples: []
+      - expr: *fired
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="RaftcachedSessionsOutgrowMemory"}', value: 1}]
+
   - name: a cluster is recovered from one node, and then gets a new shard
     interval: 15s
     input_series:

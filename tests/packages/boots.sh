@@ -45,11 +45,9 @@ backup_is_scheduled() {
     typed backups "sudo systemctl start"
     systemctl is-active raftcached-backup.timer
     ask 11211 "delete kept" | grep DELETED
-    raftcached restore /var/lib/raftcached-backup/*.items
+    raftcached restore --all /var/lib/raftcached-backup/*.items
     typed operating/backup-is-old "sudo systemctl start"
     [ "$(find /var/lib/raftcached-backup -name '*.items' | wc -l)" = 2 ]
-    # More starts than the unit's limit for failures.
-    for _ in 1 2 3 4; do systemctl start raftcached-backup; done
     has kept
     sed -i '/^disable-dumping/d' "$config"
     systemctl restart raftcached

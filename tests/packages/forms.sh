@@ -73,7 +73,7 @@ rescheduled() {
     sed -n '/^\[Timer]$/,/^```$/{/`/!p}' "$manual/backups.md" |
         install -D -m 644 /dev/stdin /etc/systemd/system/raftcached-backup.timer.d/override.conf
     systemctl daemon-reload
-    [ "$(property TimersCalendar raftcached-backup.timer | cut -d ' ' -f 3)" = '*:00/5:00' ]
+    [ "$(property TimersCalendar raftcached-backup.timer | cut -d ' ' -f 3)" = '*:00/30:00' ]
 }
 
 both_serve() {
@@ -189,7 +189,7 @@ play "$form: an instance keeps connections, and retries failed starts" instance_
 play "$form: neither an upgrade nor needrestart restarts a service" upgraded
 if [ "$form" = archive ]; then
     play "$form: gen prints the same units" generated
-    play "$form: the manual's schedule replaces the daily backup" rescheduled
+    play "$form: the manual's schedule replaces that of the package" rescheduled
 else
     play "$form: the removal stops all instances" removed
 fi

@@ -38,11 +38,11 @@ def count_logouts(site: Site, options: str) -> int:
         return sum(pool.map(lambda user: user.do()["user"] != "ann", users))
 
 
-def full_test_a_crawler_logs_nobody_out_with_first_ttl(outer: Site) -> None:
+def full_test_a_crawler_logs_nobody_out(outer: Site) -> None:
     counts = []
     for options in ("", f"first_ttl={FIRST_TTL_S}"):
         site = Site(outer.directory)
         with site.scope():
             counts.append(count_logouts(site, options))
         print(f"     {counts[-1]} of {USER_COUNT} users logged out with {options or 'defaults'}")
-    assert counts[0] > 0 and counts[1] == 0, counts
+    assert counts == [0, 0], counts

@@ -144,7 +144,7 @@ class Site:
             self.running = outer
 
     def deploy(self, *options: object, secret: pathlib.Path | None = None) -> Deployment:
-        nodes = Deployment(self.home("cluster"), ("--session-reserve", "50%", *options))
+        nodes = Deployment(self.home("cluster"), options)
         self.running.callback(nodes.stop)
         if secret:
             shutil.copy(secret, nodes.files)

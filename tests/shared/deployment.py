@@ -24,7 +24,7 @@ class Deployment(RaftCluster):
     def __init__(
         self,
         directory: str | pathlib.Path,
-        options: Sequence[object] = ("-m", 1024, "--session-reserve", "50%"),
+        options: Sequence[object] = ("-m", 1024),
         round_trip_s: float = 0.001,
         sync_s: float = 0.001,
     ) -> None:

@@ -99,7 +99,6 @@ def tomcats(name: str, **settings: str) -> Store:
         servers=2,
         settings=settings,
         health="/health",
-        has_node_option=False,
     )
 
 

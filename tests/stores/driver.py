@@ -30,7 +30,7 @@ import day  # noqa: E402
 import limiters  # noqa: E402
 import oauth  # noqa: E402
 import pages  # noqa: E402
-import reserves  # noqa: E402
+import protection  # noqa: E402
 import scenario  # noqa: E402
 import stores  # noqa: E402
 import users  # noqa: E402
@@ -63,9 +63,9 @@ class Scenario(scenario.Scenario):
     """One store behind one of `FRONTS`, from start to verdict."""
 
     def __init__(self, store, directory, arguments):
-        options = reserves.node_options(store) if arguments.kind == "raftcached" else []
+        options = protection.node_options(store) if arguments.kind == "raftcached" else []
         super().__init__(arguments.kind, directory, options)
-        self.has_reserve, self.reserve = bool(options), None
+        self.is_protected, self.protection = arguments.kind == "raftcached", None
         self.found_key = None
         self.store, self.front_name = store, arguments.front or store.front
         self.is_balanced = store.servers > 1 and not store.is_limiter
@@ -131,8 +131,11 @@ class Scenario(scenario.Scenario):
             for user in self.guests + self.users:
                 if fault := user.click():
                     raise RuntimeError(f"a login failed: {fault}")
-            if self.has_reserve:
-                self.reserve = reserves.check(self.backend, len(self.guests + self.users))
+            if self.is_protected:
+                for user in self.guests + self.users:
+                    if fault := user.click():
+                        raise RuntimeError(f"a second page failed: {fault}")
+                self.protection = protection.check(self.backend, len(self.guests + self.users))
                 if self.store.name in cookies.RECIPES:
                     cookie = self.users[0].session()
                     self.found_key = cookies.check(self.backend, self.store, cookie)
@@ -294,8 +297,8 @@ def judge(report, played):
         report.check(f"{name}: {claim}", seen == expected, seen)
     if played.day_only:
         return
-    if played.has_reserve:
-        report.check(f"{name}: the documented reserve holds the sessions", *played.reserve)
+    if played.protection:
+        report.check(f"{name}: the sessions are safe from eviction", *played.protection)
     if played.found_key:
         report.check(f"{name}: the page leads from a cookie to its key", *played.found_key)
     faults = []

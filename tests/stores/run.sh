@@ -85,18 +85,18 @@ if [ "${1-}" = tomcats ]; then
     run_slow "$@"
 fi
 
-if [ "${1-}" = logouts ]; then
+cached_python_and_node() {
+    cached "$installed/python" install_python "$apps/requirements.txt"
     cached "$installed/node" install_node "$apps/package-lock.json"
+}
+
+if [ "${1-}" = logouts ]; then
+    cached_python_and_node
     cd "$root"
     # A network of its own, because the test needs the default ports.
     PYTHONPATH="$here:$root/tests/shared" exec unshare --net sh -c 'ip link set lo up && exec "$@"' - \
         python3 -B "$here/logouts/main.py" "$installed"
 fi
-
-cached_python_and_node() {
-    cached "$installed/python" install_python "$apps/requirements.txt"
-    cached "$installed/node" install_node "$apps/package-lock.json"
-}
 
 if [ "${1-}" = overlaps ]; then
     cached_python_and_node

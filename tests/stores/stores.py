@@ -74,10 +74,8 @@ class Store:
     settings: dict[str, str] = dataclasses.field(default_factory=dict)
     # Its name for `raftcached gen`, if that is not the name of its page.
     software: str | None = None
-    # Whether the nodes get the option against eviction that its page gives.
-    has_node_option: bool = True
-    # Whether that option is the last one on the page, because `gen` does not cover the store.
-    lacks_gen: bool = False
+    # Whether its page gives an option of the nodes against eviction.
+    needs_reserve: bool = False
     # Who visits it.
     user_class: type[users.User] = users.User
     # Whether it is a rate limiter of limiters.py, whose servers have no balancer that retries.
@@ -323,14 +321,14 @@ def with_redis(name, page, cookie, argv, promises=None, **fields) -> Store:
 
 def without_page(name, cookie, argv, promises=None, **fields) -> Store:
     """A Redis client that needs only an address, and so has no page."""
-    return with_redis(name, None, cookie, argv, promises, has_node_option=False, **fields)
+    return with_redis(name, None, cookie, argv, promises, **fields)
 
 
 # PHP's time limit is also the TTL of a lock that a killed process leaves behind.
 FAST_PAGES = {"max_execution_time": "2"}
 STORES = (
-    Store("tomcat", "tomcat", "JSESSIONID", tomcat9, in_quick=True),
-    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7"),
+    Store("tomcat", "tomcat", "JSESSIONID", tomcat9, in_quick=True, needs_reserve=True),
+    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7", needs_reserve=True),
     Store("php", "php", "PHPSESSID", php, settings=FAST_PAGES, in_quick=True),
     Store("symfony", "symfony", "PHPSESSID", symfony),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
@@ -343,14 +341,14 @@ STORES = (
           login_cookie="SimpleSAMLAuthToken", in_other_debian=False),
     Store("django", "django", "sessionid", django, FINAL_LOGOUT, renews_on_read=False),
     Store("flask", "flask", "session", flask, REPORTS_LOSS),
-    Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True),
+    Store("openstack", "openstack", "token", openstack, has_day=False, needs_reserve=True),
     Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru"), REPORTS_LOSS,
           newer_promises=FINAL_LOGOUT, has_short_outage=True),
     Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), REPORTS_LOSS,
           newer_promises=FINAL_LOGOUT, has_short_outage=True, software="rack"),
     Store("express", "express", "connect.sid", express, FINAL_LOGOUT),
     Store("spring", "spring", "SESSION", spring),
-    with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9),
+    with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9, needs_reserve=True),
     with_redis("php-redis", "php", "PHPSESSID", lambda place: phpredis(place, ["redis"]),
                REPORTS_LOSS, has_endless_sessions=False, settings={"session.use_strict_mode": "1"}),
     with_redis("php-redis-locking", "php", "PHPSESSID",

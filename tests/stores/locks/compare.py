@@ -35,7 +35,7 @@ def main() -> int:
     report = cluster.Report()
     with contextlib.ExitStack() as stack:
         work = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        nodes = cluster.RaftCluster(work)
+        nodes = cluster.RaftCluster(work, ["--allow-flush"])
         stack.callback(nodes.stop)
         nodes.start()
         agent, ours = nodes.agent(work, is_redis=True)

@@ -95,7 +95,7 @@ def flushed_restore(shop: Shop) -> None:
 def lost_shard(shop: Shop) -> None:
     """The shard joins while the import runs, and holds a fifth of the keys."""
     (shop.directory / "shard").mkdir()
-    shard = cluster.RaftCluster(shop.directory / "shard", ["-m", 2, "--session-reserve", "50%"])
+    shard = cluster.RaftCluster(shop.directory / "shard", ["-m", 2, "--allow-flush"])
     shop.stack.callback(shard.stop)
     shard.start()
     process = follow(shop, "sharded")
@@ -116,10 +116,8 @@ def warnings(shop: Shop) -> None:
     shop.run("backup", file)
     for user in crowd:
         user.request("/logout")
-    shop.expect("restore warns", shop.run("restore", file), "stderr: .*undone; 4 of .*exit 0")
-    store(shop.port, [":1:page", ":1:sess:lock", f":1:django.contrib.sessions.cache{0:032}"], 9)
-    said = shop.run("delete", "--prefix", ":1:")
-    shop.expect("delete warns", said, "^3 items.*stderr: .* 1 of .* like sessions.*exit 0")
+    shop.expect("restore keeps logouts", shop.run("restore", file), "stay deleted.* 4 look.*exit 0")
+    shop.expect("the users stay out", str({user.click() for user in crowd}), "^{'logged out'}$")
     _, _, _, admin = shop.start_agent("moving", "--move-from", address(OLD))
     said = run("delete", "--prefix", "x", "--admin", admin)
     shop.expect("delete warns of --move-from", said, "stderr: .*not deleted.*exit 0")

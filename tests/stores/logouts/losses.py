@@ -13,7 +13,7 @@ def ordinary_day(shop: Shop) -> None:
     store(shop.port, (f"sess:night{n}" for n in range(500)), 10, ttl_s=1)
     store(shop.port, (f"page:{n}" for n in range(MEMORY_MIB * 120)), 10_000)
     shop.expect_soon("status counts expiries", shop.status, r"flushed\n[^\n]* \d{3,} +0 +0 +0\n")
-    shop.expect_soon("the advice fits a safe cache", shop.status, "No known session is evicted")
+    shop.expect("a safe cache needs no advice", shop.status(), "^(?!.*raise -m).*0 evicted later")
     shop.wait_evaluated()
     shop.expect("expiries and a full cache raise no session alert", shop.alerts(), "^$")
     assert not any(user.click() for user in crowd)
@@ -25,7 +25,7 @@ def come_back(crowd: list[users.User]) -> None:
 
 def bulk_delete(shop: Shop) -> None:
     crowd = shop.log_in(15)
-    shop.run("delete", "--prefix", "memc.sess.", "--prefix", "sess:")
+    shop.run("delete", "--prefix", "memc.sess.", "--prefix", "sess:", "--end-sessions")
     come_back(crowd)
     shop.expect_soon("a bulk delete raises an alert", shop.alerts, "SessionsLost deleted")
     shop.expect_soon("status names it", shop.status, r"logged out \d+ s ago: \d+ sessions were del")
@@ -65,7 +65,9 @@ def growth(shop: Shop) -> None:
     keys = (f"memc.sess.key.{n:026}" for n in itertools.count())
 
     def grow_to(bytes_min: float) -> bool:
-        store(shop.port, itertools.islice(keys, 100), size)
+        batch = list(itertools.islice(keys, 100))
+        store(shop.port, batch, size)
+        talk(shop.port, f"get {' '.join(batch)}")
         return bytes_min < shop.figure("bytes")
 
     wait("full memory", lambda: grow_to(0.91 * MEMORY_MIB * 2**20))

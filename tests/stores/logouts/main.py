@@ -2,7 +2,7 @@
 
 usage: tests/stores/run.sh logouts
 
-All scenes play in one shop, in order.
+The flood has a shop of its own. All other scenes play in one shop, in order.
 """
 
 import contextlib
@@ -14,6 +14,7 @@ import tempfile
 import audit
 import cluster
 import copies
+import floods
 import losses
 import scenario
 from shop import Shop
@@ -23,7 +24,11 @@ def main() -> int:
     report = cluster.Report()
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
         try:
-            shop = Shop(pathlib.Path(directory), pathlib.Path(sys.argv[1]), report, stack)
+            place, installed = pathlib.Path(directory), pathlib.Path(sys.argv[1])
+            with contextlib.ExitStack() as own:
+                (place / "flood").mkdir()
+                floods.flood(Shop(place / "flood", installed, report, own))
+            shop = Shop(place, installed, report, stack)
             # The small shard comes last, because it lowers the ceiling of `cache_memlimit`.
             for scene in (*losses.SCENES, *copies.SCENES, *audit.SCENES, copies.lost_shard):
                 scene(shop)

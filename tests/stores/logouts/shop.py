@@ -32,21 +32,25 @@ class Shop:
         self.directory, self.report, self.stack = directory, report, stack
         # Commands without an address must find no node at the default admin port.
         cluster.TAKEN.add(31211)
-        self.nodes = cluster.RaftCluster(directory, ["-m", MEMORY_MIB, "--session-reserve", "50%"])
+        self.nodes = cluster.RaftCluster(directory, ["-m", MEMORY_MIB, "--allow-flush"])
         self.prometheus = Prometheus(str(directory), self.nodes.admin_ports)
         stack.callback(self.prometheus.process.wait)
         stack.callback(self.prometheus.process.kill)
         stack.callback(self.nodes.stop)
         self.nodes.start()
         self.agent, self.port, self.redis, self.admin = self.start_agent("shop")
-        self.sites = []
-        for store in (it for it in stores.STORES if it.name in ("php", "express-redis")):
-            [port], target = cluster.free_ports(1), self.redis if store.is_redis else self.port
-            work = directory / store.name
-            place = stores.Place(work, port, installed, target, [], {}, store.is_redis)
-            self.start(stores.application(store, place, None))
-            self.sites.append((users.Balancer([users.Server(store.name, port)]), store.cookie))
-        self.wait_pages()
+        self.installed = installed
+        self.sites = [self.start_site(name) for name in ("php", "express-redis")]
+
+    def start_site(self, name: str) -> tuple[users.Balancer, str]:
+        [store] = (it for it in stores.STORES if it.name == name)
+        [port], target = cluster.free_ports(1), self.redis if store.is_redis else self.port
+        work = self.directory / name
+        place = stores.Place(work, port, self.installed, target, [], {}, store.is_redis)
+        self.start(stores.application(store, place, None))
+        site = (users.Balancer([users.Server(name, port)]), store.cookie)
+        wait("a page", lambda: not users.User(*site).click())
+        return site
 
     def start(self, process: cluster.Process, *options: object) -> cluster.Process:
         self.stack.callback(process.kill)
@@ -108,7 +112,7 @@ class Shop:
 
     def alerts(self) -> str:
         """The alerts about sessions that have fired so far, with their causes."""
-        fired = 'max_over_time(ALERTS{alertstate="firing", alertname=~".*Sessions.*"}[1h])'
+        fired = 'max_over_time(ALERTS{alertstate="firing", alertname=~".*(Sessions|Evict).*"}[1h])'
         return ", ".join(f"{it['alertname']} {it.get('cause', '')}" for it in self.series(fired))
 
     def expect(self, claim: str, text: str, pattern: str) -> None:

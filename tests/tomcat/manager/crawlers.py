@@ -20,7 +20,7 @@ CRAWLED_PER_S = 1500
 
 
 def small_cluster(directory: pathlib.Path) -> cluster.RaftCluster:
-    return cluster.RaftCluster(directory, ("-m", MEMORY_MB, "--session-reserve", "50%"))
+    return cluster.RaftCluster(directory, ("-m", MEMORY_MB, "--allow-flush"))
 
 
 def count_logouts(site: Site, manager: str) -> int:
@@ -43,10 +43,8 @@ def count_logouts(site: Site, manager: str) -> int:
         return sum(pool.map(lambda user: user.do(site.a, "get:a") != "1", users))
 
 
-def by_default_a_crawler_logs_users_out(site: Site) -> str:
-    logouts = count_logouts(site, block("manager"))
-    assert logouts > 0, "the crawler has evicted nobody"
-    return f"{logouts} of {USERS}"
+def by_default_nobody_is_logged_out(site: Site) -> None:
+    expect(count_logouts(site, block("manager")), 0)
 
 
 def with_the_option_nobody_is_logged_out(site: Site) -> None:
@@ -63,7 +61,7 @@ def the_option_spares_logins_and_rotated_ids(site: Site) -> None:
 
 
 ALL = [
-    by_default_a_crawler_logs_users_out,
+    by_default_nobody_is_logged_out,
     with_the_option_nobody_is_logged_out,
     the_option_spares_logins_and_rotated_ids,
 ]
