@@ -19,7 +19,6 @@ x-node: &node
   environment:
     RAFTCACHED_JOIN: n1:21211,n2:21211,n3:21211
     RAFTCACHED_DATA_DIR: /data
-    RAFTCACHED_SESSION_RESERVE: 50%
     # Nobody else is on this file's network. Across machines, use RAFTCACHED_SECRET_FILE.
     RAFTCACHED_INSECURE_PEERS: "true"
 
