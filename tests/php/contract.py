@@ -1,13 +1,12 @@
 """The promises that hold in plain PHP, Symfony and Laravel alike."""
 
 from browser import Browser
-from cluster import HOST, free_ports
-from servers import IS_QUICK, Site
-from shopper import COOKIE, Shopper, ask, flag, same, shown
+from cluster import HOST, free_ports, wait_until
+from servers import IS_QUICK, TIMEOUT_S, Site
+from shopper import BEFORE_EXPIRY, COOKIE, Shopper, ask, flag, same, shown, wait_gone
 
 WRITE = r"cas "
-# The `add` of a session, not that of a lock.
-CREATE = r"add (?!\S*lock\.)"
+CREATE = r"add "
 FIREWALL = """security:
   enable_authenticator_manager: true
   password_hashers: {Symfony\\Component\\Security\\Core\\User\\InMemoryUser: plaintext}
@@ -21,9 +20,12 @@ def test_a_page_costs_two_round_trips(site: Site, framework: str) -> None:
     server = site.server(framework)
     user = Shopper(server)
     user.do()
+    # A page does not wait for its unlock.
+    wait_gone(site, user.lock_key)
     for steps, writes in (("", 0), ("add:tea", 1)):
         server.proxy.take()
         user.do(steps)
+        wait_gone(site, user.lock_key)
         traffic = server.proxy.take()
         same((len(traffic.round_trips), traffic.verbs.count("cas")), (2, writes))
     Shopper(server, "add:tea")
@@ -31,7 +33,7 @@ def test_a_page_costs_two_round_trips(site: Site, framework: str) -> None:
 
 
 def test_lost_requests_and_replies_are_repeated(site: Site, framework: str) -> None:
-    server = site.server(framework, options="lock_wait=0")
+    server = site.server(framework, options=BEFORE_EXPIRY)
     user = Shopper(server)
     cart: list[str] = []
     for lose in (server.proxy.drop_reply, server.proxy.drop_request):
@@ -85,7 +87,7 @@ def test_a_logout_is_final_without_locks(site: Site, framework: str) -> None:
 
 
 def test_a_page_may_save_and_rotate_repeatedly(site: Site, framework: str) -> None:
-    server = site.server(framework, options="lock_wait=0")
+    server = site.server(framework, options=BEFORE_EXPIRY)
     for steps in ("close,start", "rotate,rotate", "rotate,copy", "rotate,close,start", "copy"):
         user = Shopper(server)
         old = user.key
@@ -131,7 +133,7 @@ def test_only_anonymous_first_visits_get_the_short_ttl(site: Site, framework: st
         assert flag(site, Shopper(server, steps).key, "t") > 7200, steps
     ask(site, f"mg {user.key} T7100")
     user.do()
-    assert flag(site, user.key, "t") > 7200
+    wait_until("the session is refreshed", lambda: flag(site, user.key, "t") > 7200, TIMEOUT_S)
 
 
 def test_switching_both_ways_keeps_large_sessions(site: Site, framework: str) -> None:

@@ -6,12 +6,13 @@ import contextlib
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pages
-from cluster import HOST, ROOT, Process, free_ports, listens, wait_until
+from cluster import HOST, ROOT, Process, free_ports, listens, stock_memcached, wait_until
 from deployment import Deployment
 from text_proxy import TextProxy
 
@@ -32,7 +33,7 @@ error_log = {home}.log
 user = www-data
 listen = {address}
 pm = static
-pm.max_children = 8
+pm.max_children = {worker_count}
 catch_workers_output = yes
 """
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
@@ -86,6 +87,12 @@ def settings(framework: str, store: str, home: pathlib.Path) -> dict[str, str]:
     return guard | provider | {".env": envs[store]}
 
 
+def last_release() -> str:
+    """The commit of the release that this build must work beside."""
+    lines = (ROOT / "tests/versions.txt").read_text().splitlines()
+    return next(line.split()[0] for line in lines if not line.startswith("#"))
+
+
 def launch(process: Process, port: int) -> None:
     process.start()
     wait_until(f"{process.name} listens", lambda: process.check() or listens(port), TIMEOUT_S)
@@ -96,11 +103,14 @@ class Server:
 
     proxy: TextProxy
 
-    def __init__(self, framework: str, store: str, home: pathlib.Path, script: str) -> None:
+    def __init__(
+        self, framework: str, store: str, home: pathlib.Path, script: str, worker_count: int
+    ) -> None:
         self.framework, self.store, self.home = framework, store, home
         self.port, self.php_port = free_ports(2)
         address = f"{HOST}:{self.php_port}"
-        (home / "fpm.conf").write_text(FPM.format(home=home, address=address))
+        pool = FPM.format(home=home, address=address, worker_count=worker_count)
+        (home / "fpm.conf").write_text(pool)
         (home / "nginx.conf").write_text(
             NGINX.format(listen=f"{HOST}:{self.port}", script=home / script, address=address)
         )
@@ -108,7 +118,7 @@ class Server:
         argv += ["-F", "-y", home / "fpm.conf"]
         env = None
         if store == "ours" and (other := os.environ.get("PHP_CGI")):
-            argv, env = [other, "-b", address], {"PHP_FCGI_CHILDREN": "8"}
+            argv, env = [other, "-b", address], {"PHP_FCGI_CHILDREN": str(worker_count)}
         self.php = Process(home.name, [*argv, "-c", home / "php.ini"], home.parent, env)
         argv = ["/usr/sbin/nginx", "-e", "stderr", "-p", home, "-c", "nginx.conf"]
         self.nginx = Process(home.name, argv, home.parent)
@@ -121,6 +131,16 @@ class Server:
         self.php.kill()
         self.nginx.kill()
 
+    def reload(self) -> None:
+        """Reloads PHP-FPM, which by default kills its workers in the middle of their pages."""
+        ready = b"ready to handle connections"
+        log = self.php.log
+        wait_until("PHP-FPM is ready", lambda: ready in log.read_bytes(), TIMEOUT_S)
+        count = log.read_bytes().count(ready)
+        assert self.php.child is not None
+        self.php.child.send_signal(signal.SIGUSR2)
+        wait_until("PHP-FPM reloads", lambda: log.read_bytes().count(ready) > count, TIMEOUT_S)
+
     def wait_logged(self, text: str) -> None:
         log = self.php.log
         wait_until(f"the log has {text!r}", lambda: text.encode() in log.read_bytes(), TIMEOUT_S)
@@ -129,8 +149,10 @@ class Server:
 class Site:
     """README's deployment with two agents, and the web servers that a test adds."""
 
-    def __init__(self, directory: pathlib.Path) -> None:
-        self.directory = directory
+    def __init__(
+        self, directory: pathlib.Path, deployment: Callable[..., Deployment] = Deployment
+    ) -> None:
+        self.directory, self.deployment = directory, deployment
         self.running = contextlib.ExitStack()
 
     @contextlib.contextmanager
@@ -144,7 +166,7 @@ class Site:
             self.running = outer
 
     def deploy(self, *options: object, secret: pathlib.Path | None = None) -> Deployment:
-        nodes = Deployment(self.home("cluster"), options)
+        nodes = self.deployment(self.home("cluster"), options)
         self.running.callback(nodes.stop)
         if secret:
             shutil.copy(secret, nodes.files)
@@ -157,8 +179,9 @@ class Site:
         self.nodes.wait_healthy()
         self.agents = [self.agent(), self.agent()]
 
-    def agent(self, *options: object) -> tuple[Process, int]:
+    def agent(self, *options: object, binary: str = "") -> tuple[Process, int]:
         agent, port = self.nodes.agent(self.home("agent"))
+        agent.argv[0] = binary or agent.argv[0]
         agent.argv += map(str, options)
         self.running.callback(agent.kill)
         if "-s" in options:
@@ -169,19 +192,36 @@ class Site:
             launch(agent, port)
         return agent, port
 
+    def memcached(self) -> int:
+        """Starts a stock memcached, and returns its port."""
+        port = free_ports(1)[0]
+        process = Process("memcached", stock_memcached(port), self.home("memcached"))
+        self.running.callback(process.kill)
+        launch(process, port)
+        return port
+
     def home(self, name: str) -> pathlib.Path:
         home = pathlib.Path(tempfile.mkdtemp(prefix=f"{name}-", dir=self.directory))
         home.chmod(0o755)
         return home
 
-    def install(self, framework: str) -> pathlib.Path:
+    def checkout(self, commit: str) -> pathlib.Path:
+        """Exports what the handler's build needs at a commit."""
+        source = self.home("source")
+        paths = ["Cargo.toml", "integrations/php"]
+        archive = subprocess.check_output(["git", "-C", ROOT, "archive", commit, *paths])
+        subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
+        return source
+
+    def install(self, framework: str, commit: str = "") -> pathlib.Path:
         """Runs a page's commands on the release files, with a directory in place of /usr/local."""
-        project = self.directory / framework
+        project = self.directory / f"{framework}{commit}"
         if not project.exists():
             shutil.copytree(APPS, project)
             (project / "composer.json").write_text(PROJECT)
             downloads = project if framework == "php" else project / "packages"
-            subprocess.run([ROOT / "integrations/php/build", downloads], check=True)
+            source = self.checkout(commit) if commit else ROOT
+            subprocess.run([source / "integrations/php/build", downloads], check=True)
             script = blocks(framework)["handler-install"].replace("sudo ", "")
             env = {"COMPOSER_DISABLE_NETWORK": "1", "COMPOSER_HOME": str(self.home("composer"))}
             done = subprocess.run(
@@ -207,19 +247,25 @@ class Site:
         store: str = "ours",
         *,
         agent: int = 0,
+        port: int = 0,
         address: str = "",
         options: str = "",
         ini: str = "",
         script: str = "",
+        commit: str = "",
+        worker_count: int = 8,
     ) -> Server:
-        """Starts a web server, which uses `address` or else one of the two agents."""
+        """Starts a web server, which uses `address`, or else `port` or one of the two agents.
+
+        `commit` selects an earlier version of our handler.
+        """
         home = self.home(f"{framework}-{store}")
-        shutil.copytree(self.install(framework), home, dirs_exist_ok=True)
+        shutil.copytree(self.install(framework, commit), home, dirs_exist_ok=True)
         for writable in (home / "var", home / "bootstrap/cache"):
             writable.mkdir(parents=True)
             writable.chmod(0o777)
-        server = Server(framework, store, home, script or f"{framework}.php")
-        port = self.agents[agent][1]
+        server = Server(framework, store, home, script or f"{framework}.php", worker_count)
+        port = port or self.agents[agent][1]
         if store == "ours" and not address:
             server.proxy = self.running.enter_context(TextProxy(port))
             port = server.proxy.port

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import concurrent.futures
 import json
+import os
 import pathlib
 import re
+import signal
 import socket
 from typing import Any
 
@@ -14,6 +16,8 @@ from cluster import HOST, wait_until
 from servers import PREFIXES, TIMEOUT_S, Server, Site
 
 COOKIE = "PHPSESSID"
+# A held lock that is merely no longer renewed lasts at least 8 s, so a page would fail on it.
+BEFORE_EXPIRY = "lock_wait=7"
 
 
 def shown(page: Page) -> dict[str, Any]:
@@ -25,15 +29,24 @@ def same(found: object, expected: object) -> None:
     assert found == expected, f"{found!r:.500} instead of {expected!r:.500}"
 
 
-def ask(site: Site, command: str) -> str:
-    """The whole reply of the first agent."""
-    with socket.create_connection((HOST, site.agents[0][1]), TIMEOUT_S) as connection:
+def ask(site: Site, command: str, port: int = 0) -> str:
+    """The whole reply of the server at `port`, by default the first agent."""
+    with socket.create_connection((HOST, port or site.agents[0][1]), TIMEOUT_S) as connection:
         connection.sendall(f"{command}\r\nquit\r\n".encode("latin-1"))
         return connection.makefile("rb").read().decode("latin-1").removesuffix("\r\n")
 
 
-def flag(site: Site, key: str, letter: str) -> int:
-    return int(ask(site, f"mg {key} {letter}").removeprefix(f"HD {letter}"))
+def flag(site: Site, key: str, letter: str, port: int = 0) -> int:
+    return int(ask(site, f"mg {key} {letter}", port).removeprefix(f"HD {letter}"))
+
+
+def wait_gone(site: Site, key: str) -> None:
+    wait_until(f"{key} is gone", lambda: ask(site, f"mg {key}") == "EN", TIMEOUT_S)
+
+
+def kill_process(server: Server, name: str) -> None:
+    """Kills the `worker` that last ran the step `pid`, or the `job` of the step `job`."""
+    os.kill(int((server.home / "var" / name).read_text()), signal.SIGKILL)
 
 
 class Shopper(Browser):
@@ -78,7 +91,7 @@ class Shopper(Browser):
         def waits() -> bool:
             if server.store == "ours":
                 commands.extend(server.proxy.take().commands)
-                lock = rf"mg \S+(lock\.|session:){session} v"
+                lock = rf"m[gs] \S+(lock\.|session:){session} "
                 return sum(bool(re.match(lock, command)) for command in commands) > 1
             locks = pathlib.Path("/proc/locks").read_text()
             files = server.home.glob(f"var/**/sess_{session}")

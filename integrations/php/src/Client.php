@@ -25,20 +25,45 @@ final class Client implements Pipeline
     /** @return Reply[] */
     public function run(string ...$commands): array
     {
+        return $commands === [] ? [] : $this->runQuietly($commands, null, 0);
+    }
+
+    /** @return Reply[] */
+    public function runFresh(\Closure $compose, string ...$commands): array
+    {
+        return $this->runQuietly([$compose, ...$commands], null, 0);
+    }
+
+    /**
+     * @param string[] $commands
+     * @param string[] $trailer
+     * @return Reply[]
+     */
+    public function runAndLeave(Connection $holder, array $commands, array $trailer): array
+    {
+        return $this->runQuietly([...$commands, ...$trailer], $holder, count($trailer));
+    }
+
+    /**
+     * @param (string|\Closure)[] $commands
+     * @return Reply[]
+     */
+    private function runQuietly(array $commands, ?Connection $holder, int $trailerCount): array
+    {
         // Frameworks turn the warnings of sockets into exceptions, which would skip the retry.
         set_error_handler(static fn (): bool => true, E_WARNING | E_NOTICE);
         try {
-            return $commands === [] ? [] : $this->runUntilKnown($commands);
+            return $this->runUntilKnown($commands, $holder, $trailerCount);
         } finally {
             restore_error_handler();
         }
     }
 
     /**
-     * @param string[] $commands
+     * @param (string|\Closure)[] $commands
      * @return Reply[]
      */
-    private function runUntilKnown(array $commands): array
+    private function runUntilKnown(array $commands, ?Connection $holder, int $trailerCount): array
     {
         $replies = [];
         $sendCount = 0;
@@ -48,9 +73,14 @@ final class Client implements Pipeline
                 $isNew = $this->idle === null || !$this->idle->isOpen();
                 $connection = $isNew ? Connection::open($this->options) : $this->idle;
                 $sendCount++;
-                $rest = array_slice($commands, count($replies));
-                foreach ($this->exchange($connection, $isNew, $rest) as $reply) {
+                $rest = array_map(
+                    static fn ($command): string => is_string($command) ? $command : $command(),
+                    array_slice($commands, count($replies))
+                );
+                $optionalCount = $connection === $holder ? $trailerCount : 0;
+                foreach ($this->exchange($connection, $isNew, $rest, $optionalCount) as $reply) {
                     $reply->isRepeated = $sendCount > 1;
+                    $reply->connection = $connection;
                     $replies[] = $reply;
                 }
                 return $replies;
@@ -63,13 +93,18 @@ final class Client implements Pipeline
     }
 
     /**
-     * Yields replies up to the first unknown outcome, for which it throws.
+     * Yields replies up to the first unknown outcome, for which it throws. Does not wait for the
+     * last `$optionalCount` replies, and never uses a connection with unread replies again.
      *
      * @param string[] $commands
      * @return \Generator<Reply>
      */
-    private function exchange(Connection $connection, bool $isNew, array $commands): \Generator
-    {
+    private function exchange(
+        Connection $connection,
+        bool $isNew,
+        array $commands,
+        int $optionalCount
+    ): \Generator {
         // PHP's time limit may end this call anywhere, and the session is saved afterwards.
         $this->idle = null;
         $credentials = $this->options->credentials;
@@ -80,6 +115,9 @@ final class Client implements Pipeline
         $reply = $secret === null ? null : $connection->receive();
         $isClean = true;
         for ($left = count($commands); $left > 0; $left--) {
+            if ($left <= $optionalCount && !$connection->hasReceivedMore()) {
+                return;
+            }
             // After other errors than SERVER_ERROR, replies no longer correspond to commands.
             if ($reply === null || !$reply->isError() || $reply->code === 'SERVER_ERROR') {
                 $reply = $connection->receive();

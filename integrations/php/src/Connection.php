@@ -15,6 +15,11 @@ final class Connection
 {
     private const LINE_LEN_MAX = 1024;
     private const CHUNK_LEN = 1 << 18;
+    /** `disable_functions` can remove any of these. */
+    private const SOCKET_FUNCTIONS = [
+        'socket_cmsg_space', 'socket_create_pair', 'socket_export_stream', 'socket_recvmsg',
+        'socket_sendmsg',
+    ];
 
     /** @var resource */
     private $socket;
@@ -38,6 +43,7 @@ final class Connection
         if ($socket === false) {
             throw new StoreException("cannot connect ($reason, error $number)");
         }
+        $socket = self::withCloseOnExec($socket);
         stream_set_timeout($socket, $options->timeoutS);
         return new self($socket);
     }
@@ -45,6 +51,12 @@ final class Connection
     public function isOpen(): bool
     {
         return is_resource($this->socket) && !feof($this->socket);
+    }
+
+    /** Whether the last read has brought the start of another reply. */
+    public function hasReceivedMore(): bool
+    {
+        return stream_get_meta_data($this->socket)['unread_bytes'] > 0;
     }
 
     public function send(Secret $commands): void
@@ -76,6 +88,31 @@ final class Connection
             }
         }
         return $reply;
+    }
+
+    /**
+     * Returns a copy of the socket that programs started by the page do not inherit, because they
+     * would keep the lock of a killed page. Streams cannot set that flag, but a descriptor that
+     * arrives in a message can have it. Without the extension `sockets`, returns `$socket`.
+     *
+     * @param resource $socket
+     * @return resource
+     */
+    private static function withCloseOnExec($socket)
+    {
+        $isPossible = defined('MSG_CMSG_CLOEXEC')
+            && array_filter(self::SOCKET_FUNCTIONS, 'function_exists') === self::SOCKET_FUNCTIONS;
+        $pair = [];
+        if (!$isPossible || !socket_create_pair(AF_UNIX, SOCK_DGRAM, 0, $pair)) {
+            return $socket;
+        }
+        $rights = ['level' => SOL_SOCKET, 'type' => SCM_RIGHTS, 'data' => [$socket]];
+        $message = ['controllen' => socket_cmsg_space(SOL_SOCKET, SCM_RIGHTS, 1)];
+        if (socket_sendmsg($pair[0], ['iov' => ['.'], 'control' => [$rights]], 0) === 1) {
+            socket_recvmsg($pair[1], $message, MSG_CMSG_CLOEXEC);
+        }
+        $copy = $message['control'][0]['data'][0] ?? null;
+        return ($copy === null ? false : socket_export_stream($copy)) ?: $socket;
     }
 
     private function read(int $len): string

@@ -13,6 +13,8 @@ final class Options
     ];
     private const DAY_S = 86400;
     private const KEY_LEN_MAX = 250;
+    /** By default, nginx gives up on a page after the same time. */
+    private const LOCK_WAIT_S = 60;
 
     /** The address in the form of `stream_socket_client`. */
     public string $endpoint;
@@ -22,7 +24,8 @@ final class Options
     public int $timeoutS;
     public int $retryS;
     public bool $isLocking;
-    public int $lockTtlS;
+    /** Null for a lock that lasts as long as its connection. */
+    public ?int $lockTtlS;
     public int $lockWaitS;
     /** The TTL of a session whose cookie has not come back yet, or 0 for the usual TTL. */
     public int $firstTtlS;
@@ -46,9 +49,10 @@ final class Options
         $this->timeoutS = $this->number('timeout', 3, 1, self::DAY_S);
         $this->retryS = $this->number('retry', 3, 0, self::DAY_S);
         $this->isLocking = $this->number('locking', 1, 0, 1) === 1;
-        $this->lockTtlS = $this->number('lock_ttl', 30, 1, self::DAY_S);
+        $this->lockTtlS = $this->number('lock_ttl', 0, 1, self::DAY_S) ?: null;
         // An item can outlive its TTL by a moment.
-        $this->lockWaitS = $this->number('lock_wait', $this->lockTtlS + 2, 0, self::DAY_S);
+        $waitS = $this->lockTtlS === null ? self::LOCK_WAIT_S : $this->lockTtlS + 2;
+        $this->lockWaitS = $this->number('lock_wait', $waitS, 0, self::DAY_S);
         $this->firstTtlS = $this->number('first_ttl', 0, 0, self::DAY_S);
         $this->loginKey = $this->given['login_key'] ?? null;
         $this->bufferLen = $this->number('buffer', 1 << 20, 0, 64 << 20);

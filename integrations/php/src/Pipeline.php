@@ -19,4 +19,22 @@ interface Pipeline
      * @return Reply[]
      */
     public function run(string ...$commands): array;
+
+    /**
+     * Like `run`, for a first command that must differ each time it is sent.
+     *
+     * @param \Closure(): string $compose
+     * @return Reply[]
+     */
+    public function runFresh(\Closure $compose, string ...$commands): array;
+
+    /**
+     * Runs `$commands` and then `$trailer`. If they travel on `$holder`, gives that connection up
+     * instead of waiting for the trailer, so that its locks end even if the trailer fails.
+     *
+     * @param string[] $commands
+     * @param string[] $trailer
+     * @return Reply[] the replies to `$commands`, and any replies to `$trailer` that have arrived
+     */
+    public function runAndLeave(Connection $holder, array $commands, array $trailer): array;
 }

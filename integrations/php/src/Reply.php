@@ -12,7 +12,7 @@ namespace Raftcached\Session;
 final class Reply
 {
     private const RESULTS = [
-        'VA', 'HD', 'EN', 'NF', 'EX', 'STORED', 'NOT_STORED', 'EXISTS', 'NOT_FOUND',
+        'VA', 'HD', 'EN', 'NF', 'EX', 'NS', 'STORED', 'NOT_STORED', 'EXISTS', 'NOT_FOUND',
     ];
 
     public string $line;
@@ -21,6 +21,8 @@ final class Reply
     public string $value = '';
     /** Whether an earlier attempt may have run the command, too. */
     public bool $isRepeated = false;
+    /** The connection that delivered the reply, which stays open while anything refers to it. */
+    public ?Connection $connection = null;
 
     public function __construct(string $line)
     {
@@ -44,6 +46,12 @@ final class Reply
             throw $this->toException();
         }
         return $this->code;
+    }
+
+    /** Whether the line has a meta flag that takes no number. */
+    public function hasFlag(string $letter): bool
+    {
+        return in_array($letter, explode(' ', $this->line), true);
     }
 
     /** Returns the number of a meta flag as text, because a cas unique may exceed PHP_INT_MAX. */

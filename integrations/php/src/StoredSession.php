@@ -21,7 +21,6 @@ final class StoredSession
     public string $id;
 
     private Pipeline $pipeline;
-    private Options $options;
     private string $key;
     private Lock $lock;
     /** Whether a conflict fails the save. Otherwise the last write wins. */
@@ -46,9 +45,9 @@ final class StoredSession
         }
         $this->id = $id;
         $this->pipeline = $pipeline;
-        $this->options = $options;
         $this->key = $options->prefix . $id;
-        $this->lock = new Lock($pipeline, $options->lockKey($id));
+        $lockKey = $options->lockKey($id);
+        $this->lock = new Lock($pipeline, $lockKey, $options->lockTtlS, $options->lockWaitS);
     }
 
     public function data(): string
@@ -134,7 +133,7 @@ final class StoredSession
     /** Refreshes the item and releases the lock. Neither can fail the page. */
     public function close(Lifetime $lifetime): void
     {
-        $this->lock->releaseAfter(...$this->refreshCommands($lifetime, 1.0));
+        $this->lock->releaseAfter([], ...$this->refreshCommands($lifetime, 1.0));
     }
 
     /** Returns false if somebody else has ended the session since this page read it. */
@@ -181,14 +180,9 @@ final class StoredSession
 
     private function lockAndRead(string $read): Reply
     {
-        $deadline = new Deadline($this->options->lockWaitS);
-        $reply = $this->lock->acquireBefore($this->options->lockTtlS, $read)[0];
+        $reply = $this->lock->acquireBefore($read)[0];
         $this->wasSeen = $reply->expect('VA', 'EN') === 'VA';
-        while (!$this->lock->isHeld()) {
-            $this->lock->waitUntilFree($deadline);
-            $reply = $this->lock->acquireBefore($this->options->lockTtlS, $read)[0];
-        }
-        return $reply;
+        return $this->lock->isAcquired() ? $reply : $this->lock->awaitBefore($read)[0];
     }
 
     private function write(string $data, Lifetime $lifetime, bool $unlocks): void
@@ -255,8 +249,8 @@ final class StoredSession
             $this->hasEnded = true;
         } elseif ($this->isExclusive && $current !== $this->data()) {
             throw new StoreException(
-                "another page changed the session after this page's lock had expired: "
-                . 'close the session before slow work, or raise `lock_ttl`'
+                'another page changed the session after this page had lost its lock: '
+                . 'close the session before slow work'
             );
         }
     }
@@ -264,8 +258,8 @@ final class StoredSession
     private function runAndUnlock(string $write): Reply
     {
         // The lock may be on another shard, and only a read orders the writes of different shards.
-        $barrier = $this->lock->isHeld() ? ["mg $this->key c"] : [];
-        return $this->lock->releaseAfter($write, ...$barrier)[0];
+        $barrier = $this->lock->isAcquired() ? ["mg $this->key c"] : [];
+        return $this->lock->releaseAfter([$write], ...$barrier)[0];
     }
 
     /** Returns false if somebody else has ended the predecessor. */

@@ -40,6 +40,17 @@ final class OptionsTest extends TestCase
         new Options($address, '');
     }
 
+    /**
+     * @testWith ["a", null, 60]
+     *           ["a?lock_ttl=10", 10, 12]
+     *           ["a?lock_wait=0", null, 0]
+     */
+    public function testTheWaitOutlastsTheLock(string $address, ?int $ttlS, int $waitS): void
+    {
+        $options = new Options($address, '');
+        self::assertSame([$ttlS, $waitS], [$options->lockTtlS, $options->lockWaitS]);
+    }
+
     public function testAPasswordKeepsItsPlusSigns(): void
     {
         $options = new Options('a?user=a&password=b+%26=', '');

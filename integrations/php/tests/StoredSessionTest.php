@@ -11,12 +11,15 @@ use Raftcached\Session\StoredSession;
 
 final class StoredSessionTest extends TestCase
 {
-    private const LOCK = 'add lock.a 0 30 32|TOKEN; mg lock.a v c; mg a v c t f => ';
-    private const LOCKED = self::LOCK . 'STORED; VA 32 c1|TOKEN; VA 3 c7 t7260 f0|old';
+    private const LOCK = 'ms lock.a 32 ME c T30 Lhold|TOKEN; mg a v c t f => ';
+    private const LOCKED = self::LOCK . 'HD c1; VA 3 c7 t7260 f0|old';
+    private const HELD = self::LOCK . 'HD c1 L; VA 3 c7 t7260 f0|old';
+    private const REFUSED = self::LOCK . 'NS; VA 5 c6 t7260 f0|stale';
     private const READ = 'mg a v c t f => VA 3 c7 t7260 f0|old';
     private const SAVE = 'cas a 0 7260 3 7|new; mg a c; md lock.a C1 => ';
 
     private Transcript $transcript;
+    private string $address = 'agent';
 
     public function testAReadSeparatesTheSaveFromTheUnlock(): void
     {
@@ -25,8 +28,34 @@ final class StoredSessionTest extends TestCase
 
     public function testTheReadBesideARefusedLockIsDiscarded(): void
     {
-        $refused = self::LOCK . 'NOT_STORED; VA 1 c1|1; VA 5 c6 t7260 f0|stale';
-        self::assertSame('old', $this->load($refused, 'mg lock.a v => EN', self::LOCKED)->data());
+        $polls = ['mg lock.a v c => VA 1 c1|1', 'mg lock.a v c => EN'];
+        self::assertSame('old', $this->load(self::REFUSED, ...$polls, ...[self::HELD])->data());
+    }
+
+    public function testAPageDeletesOnlyItsOwnAbandonedLock(): void
+    {
+        $poll = 'mg lock.a v c => VA 32 c5|TOKEN';
+        $this->load(self::REFUSED, $poll, 'md lock.a C5 => HD', self::HELD);
+    }
+
+    public function testTheReleaseOfAHeldLockIsNotAwaited(): void
+    {
+        $save = 'cas a 0 7260 3 7|new & mg a c; md lock.a C1 => STORED';
+        self::save($this->load(self::HELD, $save));
+        self::save($this->load(self::HELD, '& md lock.a C1 => '), 'old');
+    }
+
+    public function testTheReleaseIsAwaitedWherePagesMayNotWait(): void
+    {
+        $this->address = 'agent?lock_wait=0';
+        self::save($this->load(self::HELD, 'md lock.a C1 => HD'), 'old');
+    }
+
+    public function testALockWithATtlIsNotHeld(): void
+    {
+        $this->address = 'agent?lock_ttl=5';
+        $locked = str_replace('T30 Lhold', 'T5', self::LOCKED);
+        self::save($this->load($locked, 'md lock.a C1 => HD'), 'old');
     }
 
     /**
@@ -60,7 +89,7 @@ final class StoredSessionTest extends TestCase
         $reread = 'mg a v c f => VA 3 c8 f0|new';
         self::save($this->load(self::LOCKED, self::SAVE . 'EXISTS again; HD c8; NF', $reread));
         $session = $this->load(self::LOCKED, self::SAVE . 'EXISTS; HD c8; NF', $reread);
-        $this->expectExceptionMessage('lock had expired');
+        $this->expectExceptionMessage('lost its lock');
         self::save($session);
     }
 
@@ -94,7 +123,7 @@ final class StoredSessionTest extends TestCase
     private function load(string ...$roundTrips): StoredSession
     {
         $this->transcript = new Transcript($roundTrips);
-        $session = new StoredSession($this->transcript, new Options('agent', ''), 'a');
+        $session = new StoredSession($this->transcript, new Options($this->address, ''), 'a');
         $session->load(new Lifetime(7200), strpos($roundTrips[0], 'lock.') !== false);
         return $session;
     }

@@ -5,16 +5,20 @@ declare(strict_types=1);
 namespace Raftcached\Session\Tests;
 
 use PHPUnit\Framework\Assert;
+use Raftcached\Session\Connection;
 use Raftcached\Session\Pipeline;
 use Raftcached\Session\Reply;
 
 /**
  * Expects round trips of the form `COMMAND; COMMAND => REPLY; REPLY`. A value follows a `|`,
- * TOKEN stands for the lock's token, and `again` marks the reply to a repeated command.
+ * TOKEN stands for the lock's last token, and `again` marks the reply to a repeated command.
+ * Commands whose replies are not awaited follow a `&`.
  */
 final class Transcript implements Pipeline
 {
     public array $left;
+
+    private string $token = 'TOKEN';
 
     public function __construct(array $roundTrips)
     {
@@ -23,12 +27,27 @@ final class Transcript implements Pipeline
 
     public function run(string ...$commands): array
     {
-        if ($commands === []) {
-            return [];
+        return $commands === [] ? [] : $this->expect(implode('; ', $commands));
+    }
+
+    public function runFresh(\Closure $compose, string ...$commands): array
+    {
+        return $this->run($compose(), ...$commands);
+    }
+
+    public function runAndLeave(Connection $holder, array $commands, array $trailer): array
+    {
+        return $this->expect(ltrim(implode('; ', $commands) . ' & ' . implode('; ', $trailer)));
+    }
+
+    private function expect(string $commands): array
+    {
+        $sent = str_replace("\r\n", '|', $commands);
+        if (preg_match('/[\da-f]{32}/', $sent, $match) === 1) {
+            Assert::assertNotSame($this->token, $match[0], 'each attempt needs a new token');
+            $this->token = $match[0];
         }
-        $sent = str_replace("\r\n", '|', implode('; ', $commands));
-        $token = preg_match('/[\da-f]{32}/', $sent, $match) ? $match[0] : 'TOKEN';
-        $next = str_replace('TOKEN', $token, array_shift($this->left) ?? 'nothing => ');
+        $next = str_replace('TOKEN', $this->token, array_shift($this->left) ?? 'nothing => ');
         [$expected, $replies] = explode(' => ', $next);
         Assert::assertSame($expected, $sent);
         return array_map(static function (string $text): Reply {
@@ -36,7 +55,8 @@ final class Transcript implements Pipeline
             $reply = new Reply($line);
             $reply->value = $value;
             $reply->isRepeated = strpos($line, ' again') !== false;
+            $reply->connection = new Connection(STDIN);
             return $reply;
-        }, explode('; ', $replies));
+        }, array_filter(explode('; ', $replies)));
     }
 }

@@ -25,18 +25,18 @@ final class BlockLock extends \Illuminate\Cache\Lock
 
     public function acquire(): bool
     {
-        $this->lock->acquireBefore($this->seconds);
-        if (!$this->lock->isHeld()) {
+        $this->lock->acquireBefore();
+        if (!$this->lock->isAcquired()) {
             ($this->onRefusal)();
         }
-        return $this->lock->isHeld();
+        return $this->lock->isAcquired();
     }
 
     public function release(): bool
     {
-        $wasHeld = $this->lock->isHeld();
+        $wasAcquired = $this->lock->isAcquired();
         $this->lock->releaseAfter();
-        return $wasHeld;
+        return $wasAcquired;
     }
 
     public function forceRelease(): void
@@ -46,6 +46,6 @@ final class BlockLock extends \Illuminate\Cache\Lock
 
     protected function getCurrentOwner(): string
     {
-        return $this->lock->isHeld() ? $this->owner : '';
+        return $this->lock->isAcquired() ? $this->owner : '';
     }
 }

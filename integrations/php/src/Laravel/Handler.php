@@ -92,7 +92,7 @@ final class Handler implements \SessionHandlerInterface
 
     public function lock(string $name, int $seconds): BlockLock
     {
-        $lock = new Lock($this->client, $this->options->prefix . $name);
+        $lock = new Lock($this->client, $this->options->prefix . $name, $seconds, 0);
         return new BlockLock($lock, $name, $seconds, function (): void {
             if ($this->store !== null && $this->current === null) {
                 $this->current = $this->create($this->store->getId());
