@@ -25,14 +25,15 @@ def begin_unsaved(site: Site, steps: str) -> tuple[User, SlowPage]:
     return user, user.begin(site.a, steps)
 
 
-def a_page_reads_once_and_writes_at_most_once(site: Site) -> None:
+def a_page_reads_once_and_writes_only_changes(site: Site) -> None:
     user = User()
     site.a.verbs()
     for steps, verbs in [
         ("say:hello", []),
-        ("add:cart:tea/set:a:1/forward/say:ok", ["add"]),
+        ("add:cart:tea/set:a:1/forward/say:ok", ["xs"]),
         ("get:cart/valid/set:a:1/forward/get:a", ["mg"]),
-        ("add:cart:milk/set:a:2/flush/get:cart", ["mg", "cas"]),
+        ("add:cart:milk/set:a:2/flush/get:cart", ["mg", "xs"]),
+        ("set:a:3/flush/set:a:4", ["mg", "xs", "xs"]),
         ("logout", ["mg", "md"]),
         ("get:a/valid/get:a", ["mg"]),
     ]:
@@ -59,16 +60,16 @@ def duplicate_cookies_find_the_session(site: Site) -> None:
 def a_lost_reply_or_request_fails_no_page(site: Site) -> None:
     for lose in (site.a.proxy.drop_reply, site.a.proxy.drop_request):
         user = User()
-        for verb, steps in [("add", ""), ("cas", ""), ("add", "rotate"), ("md", "rotate")]:
+        for verb, steps in [("xs", ""), ("xs", ""), ("xs", "rotate"), ("md", "rotate")]:
             drop = lose(f"{verb} ")
             user.do(site.a, f"add:cart:{verb}/{steps}")
             assert drop.happened, verb
-        expect(user.do(site.b, "get:cart"), "[add, cas, add, md]")
+        expect(user.do(site.b, "get:cart"), "[xs, xs, xs, md]")
 
 
 def a_write_without_a_reply_does_not_undo_a_newer_one(site: Site) -> None:
     user = visitor(site.a)
-    site.a.proxy.drop_reply("cas ", lambda: user.do(site.b, "set:a:newer"))
+    site.a.proxy.drop_reply("xs ", lambda: user.do(site.b, "set:a:newer"))
     expect(user.visit(site.a, "set:a:older")[0], 500)
     expect(user.do(site.a, "get:a"), "newer")
 
@@ -236,7 +237,7 @@ def a_reload_and_a_shutdown_delete_nothing(site: Site) -> None:
 
 
 ALL = [
-    a_page_reads_once_and_writes_at_most_once,
+    a_page_reads_once_and_writes_only_changes,
     a_malformed_cookie_is_a_miss,
     duplicate_cookies_find_the_session,
     a_lost_reply_or_request_fails_no_page,

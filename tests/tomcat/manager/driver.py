@@ -1,7 +1,7 @@
 """Runs suites on two real Tomcats. Start it with run.sh.
 
-By default, all suites run except the benchmark `speed` and the rivals: `standard`, `msm`,
-`redisson` and `redisson-memory`. With QUICK=1, `contract` runs on Tomcat 10.
+By default, all suites run except the benchmarks `speed` and `cpu`, and the rivals: `standard`,
+`msm`, `redisson` and `redisson-memory`. With QUICK=1, `contract` runs on Tomcat 10.
 """
 
 import argparse
@@ -12,6 +12,7 @@ import pathlib
 import re
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import traceback
@@ -22,6 +23,7 @@ import cluster
 import contract
 import crawlers
 import faults
+import large
 import moving
 import responses
 import rivals
@@ -73,10 +75,12 @@ TESTS = {
     "spring": Suite(
         applications.start_spring, [applications.spring_keeps_a_login_and_a_bean], "spring", [11]
     ),
+    "large": Suite(large.start, large.ALL, "release", [10]),
     "crawlers": Suite(Site.start_store, crawlers.ALL, majors=[10], nodes=crawlers.small_cluster),
 }
 SUITES = TESTS | {
     "speed": Suite(speed.start, [speed.store_time], "msm", [9], Deployment),
+    "cpu": Suite(Site.start_store, [speed.cpu_time], "release", [10]),
     "standard": Suite(rivals.start_standard, rivals.ALL),
     "msm": Suite(rivals.start_msm, rivals.ALL, "msm"),
     "redisson": Suite(
@@ -114,6 +118,13 @@ def play(report: cluster.Report, name: str, major: int, only: str) -> None:
         print(f"     logs kept in {directory}")
 
 
+def has_last_release() -> bool:
+    """A shallow checkout lacks the commit."""
+    commit = re.findall(r"^[^#\s]+", (cluster.ROOT / "tests/versions.txt").read_text(), re.M)[0]
+    git = ["git", "-C", str(cluster.ROOT), "cat-file", "-e", commit]
+    return subprocess.run(git, stderr=subprocess.DEVNULL).returncode == 0
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("suites", nargs="*", metavar="SUITE", help=", ".join(SUITES))
@@ -127,6 +138,10 @@ def main() -> int:
     report = cluster.Report()
     for name in arguments.suites or (["contract"] if is_quick else TESTS):
         suite = SUITES[name]
+        if suite.needs == "release" and not has_last_release():
+            if not arguments.needs:
+                report.skip(name, "git does not have the last release")
+            continue
         for major in arguments.tomcat or ([10] if is_quick else suite.majors):
             if arguments.needs:
                 print(f"tomcat {major}\n{suite.needs} {'' if name == 'spring' else major}")

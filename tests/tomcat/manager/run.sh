@@ -42,6 +42,13 @@ install_redisson() {
     dependency copy-dependencies -f "$2" "-Dmajor=$major" "-DoutputDirectory=$1/lib"
 }
 
+install_release() {
+    git -C "$root" archive "$(awk '!/^#/ { print $1; exit }' "$2")" integrations/tomcat |
+        tar x -C "$1"
+    mvn -q -B -f "$1/integrations/tomcat/pom.xml" -Dmaven.test.skip package
+    cp "$1"/integrations/tomcat/target/*.jar "$1"
+}
+
 install_spring() {
     cp "$RAFTCACHED_TOMCAT_JAR" "$1"
     env -C "$1" sh -ec "$(block spring manager-install)"
@@ -75,6 +82,7 @@ while read -r name major; do
     case $name in
         spring) files=("$here"/spring/{pom.xml,*.java} "$root/docs/sessions/spring.md"
             "$RAFTCACHED_TOMCAT_JAR") ;;
+        release) files=("$root/tests/versions.txt") ;;
         redisson) files=("$here"/{redisson.xml,run.sh}) ;;
         *) files=("$here/run.sh") ;;
     esac

@@ -13,8 +13,9 @@ from collections.abc import Iterator, Sequence
 import cluster
 import pages
 from browser import TIMEOUT_S, Browser, Page, SlowPage
-from text_proxy import TextProxy
+from text_proxy import LENGTH_WORDS, TextProxy
 
+LENGTH_WORDS["xs"] = LENGTH_WORDS["ms"]
 SHOP = pathlib.Path(__file__).with_name("shop")
 INSTALLED = pathlib.Path(os.environ["TOMCATS"])
 JAR = pathlib.Path(os.environ["RAFTCACHED_TOMCAT_JAR"])
@@ -23,8 +24,10 @@ START_S = 240
 PASSWORD = "for-tests"
 # Tomcat uses sendfile from 48 KiB.
 STYLE = "x" * 60_000
-# The step after which a session exceeds the largest item.
-TOO_LARGE = "fill:large:1100000"
+# The step after which a session exceeds the largest item, even compressed.
+TOO_LARGE = "noise:large:1100000"
+# The step after which a session has 431 KB, in many small objects.
+LARGE_VIEW = "view:view:4505"
 
 
 def block(name: str) -> str:
@@ -53,10 +56,17 @@ class Tomcat:
             f'<tomcat-users><user username="ada" password="{PASSWORD}" roles="member,tomcat"/>'
             "</tomcat-users>"
         )
+        self.install(JAR.parent)
+        self.deploy("webapps/ROOT")
+
+    def install(self, folder: pathlib.Path) -> None:
         environment = os.environ | {"CATALINA_BASE": str(self.base)}
         install = ["sh", "-ec", block("manager-install")]
-        subprocess.run(install, cwd=JAR.parent, env=environment, check=True)
-        self.deploy("webapps/ROOT")
+        subprocess.run(install, cwd=folder, env=environment, check=True)
+
+    def use_last_release(self) -> None:
+        shutil.rmtree(self.base / "lib")
+        self.install(INSTALLED / f"release{self.site.major}")
 
     def deploy(self, path: str) -> None:
         shutil.copytree(self.site.directory / "shop", self.base / path)
@@ -96,9 +106,9 @@ class Tomcat:
         self.wait_serving()
 
     def verbs(self) -> list[str]:
-        """The commands since the last call, without the background's search for ended sessions."""
+        """The commands since the last call, without probes for `xs` and for ended sessions."""
         commands = self.proxy.take().commands
-        return [line.split()[0] for line in commands if not line.endswith(" u")]
+        return [line.split()[0] for line in commands if line != "xn" and not line.endswith(" u")]
 
 
 class Site:
@@ -165,9 +175,9 @@ class Site:
         user.visit(self.a, "set:a:1")
         return user.visit(self.b, "get:a") == (200, "1")
 
-    def ask(self, request: str) -> bytes:
-        """Returns a node's replies."""
-        address = (cluster.HOST, self.cluster.client_ports[0])
+    def ask(self, request: str, port: int | None = None) -> bytes:
+        """Returns the replies of an endpoint, by default a node."""
+        address = (cluster.HOST, port or self.cluster.client_ports[0])
         with socket.create_connection(address, TIMEOUT_S) as node, node.makefile("rb") as replies:
             node.sendall(f"{request}\r\nquit\r\n".encode())
             return replies.read()

@@ -1,12 +1,16 @@
 import java.io.File;
 import java.io.IOException;
+import java.io.ObjectOutputStream;
 import java.io.Serializable;
 import java.net.Socket;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicInteger;
 import javax.management.ObjectName;
 import javax.servlet.AsyncContext;
 import javax.servlet.DispatcherType;
@@ -23,6 +27,7 @@ import javax.servlet.http.HttpSessionListener;
 /** Runs the steps in its path, as in {@code /do/set:colour:red/wait/get:colour}. */
 public class Shop extends HttpServlet implements HttpSessionListener {
     private static final Map<String, String> EVENTS = new ConcurrentHashMap<>();
+    private static final AtomicInteger SERIALIZATIONS = new AtomicInteger();
     private static volatile HttpSession kept;
 
     @Override
@@ -46,6 +51,26 @@ public class Shop extends HttpServlet implements HttpSessionListener {
 
     /** A class that only the application's loader knows. */
     static class Cart extends ArrayList<String> {
+    }
+
+    /** The state of a page's components, as JSF or Vaadin keep it. */
+    static class View implements Serializable {
+        private final Map<String, Object[]> components = new HashMap<>();
+        private int clicks;
+
+        View(int count) {
+            Random random = new Random(count);
+            for (int row = 0; row < count; row++) {
+                List<String> styles = new ArrayList<>(List.of("cell", "row-" + row % 2));
+                components.put("form:orders:" + row + ":price",
+                        new Object[] {"Article " + random.nextInt(100_000), row, true, styles});
+            }
+        }
+
+        private void writeObject(ObjectOutputStream out) throws IOException {
+            SERIALIZATIONS.incrementAndGet();
+            out.defaultWriteObject();
+        }
     }
 
     static class Witness implements HttpSessionActivationListener, Serializable {
@@ -98,6 +123,11 @@ public class Shop extends HttpServlet implements HttpSessionListener {
                     request.getSession(false) == null ? null : session().getAttribute(name));
                 case "set" -> session().setAttribute(name, step[2]);
                 case "fill" -> session().setAttribute(name, "x".repeat(Integer.parseInt(step[2])));
+                case "noise" -> session().setAttribute(name, noise(Integer.parseInt(step[2])));
+                case "view" -> session().setAttribute(name, new View(Integer.parseInt(step[2])));
+                case "click" -> ((View) session().getAttribute(name)).clicks++;
+                case "clicks" -> print(((View) session().getAttribute(name)).clicks);
+                case "serializations" -> print(SERIALIZATIONS.get());
                 case "remove" -> session().removeAttribute(name);
                 case "alias" -> session().setAttribute(name, session().getAttribute(step[2]));
                 case "local" -> session().setAttribute(name, java.util.Optional.of(step[2]));
@@ -154,6 +184,12 @@ public class Shop extends HttpServlet implements HttpSessionListener {
                     session.setAttribute(name, cart);
                 }
             }
+        }
+
+        private static byte[] noise(int length) {
+            byte[] bytes = new byte[length];
+            new Random(0).nextBytes(bytes);
+            return bytes;
         }
 
         private File file(String name) {

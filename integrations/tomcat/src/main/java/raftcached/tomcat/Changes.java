@@ -1,6 +1,7 @@
 package raftcached.tomcat;
 
 import java.util.ArrayDeque;
+import java.util.Collections;
 import java.util.Deque;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -29,33 +30,41 @@ final class Changes {
         this.session = session;
     }
 
-    /** Tells whether there is anything to save. Only fetched and replaced parts are serialized. */
-    boolean exist(Set<String> fetched) {
+    /** Captures the parts for a save. Only fetched and replaced parts are serialized. */
+    Map<String, Part> scan(Set<String> fetched) {
         restoreDisplaced(fetched);
-        return !changed(capture(fetched::contains)).isEmpty();
+        return capture(fetched::contains, Collections.emptyMap());
     }
 
-    /** Takes the digests of all parts, because a change may reach several by shared references. */
-    Map<String, Part> capture() {
-        return capture(name -> true);
+    /** Tells whether there is anything to save. */
+    boolean exist(Map<String, Part> scanned) {
+        return !changed(scanned).isEmpty();
     }
 
-    /** Tells whether the captured objects still have their digests. */
-    boolean areUnchanged(Map<String, Part> captured) {
-        return captured.values().stream().noneMatch(this::hasChangedInPlace);
+    /** Takes the digests that a scan has spared, because shared references carry a change on. */
+    Map<String, Part> complete(Map<String, Part> scanned) {
+        return capture(name -> true, scanned);
+    }
+
+    /** Tells whether the captured objects with these names still have their digests. */
+    boolean areUnchanged(Map<String, Part> captured, Predicate<String> isSuspect) {
+        return captured.values().stream()
+                .noneMatch(part -> isSuspect.test(part.name) && hasChangedInPlace(part));
     }
 
     void markSaved(Map<String, Part> captured) {
-        base = captured;
+        base = new HashMap<>();
+        captured.forEach((name, part) -> base.put(name, part.withoutOutline()));
     }
 
     /** Describes decoded values, before any page can change them. */
     Map<String, Part> describe(Map<String, Object> values, Map<String, Long> stamps) {
         Map<String, Part> parts = new HashMap<>();
         values.forEach((name, value) -> {
-            Long digest = session.digest(name, value);
+            Long digest = session.digest(name, value, null);
             if (digest != null) {
-                parts.put(name, new Part(name, value, digest, stamps.getOrDefault(name, digest)));
+                Long stamp = stamps.getOrDefault(name, digest);
+                parts.put(name, new Part(name, value, digest, stamp, null));
             }
         });
         return parts;
@@ -82,7 +91,7 @@ final class Changes {
 
     /** Applies another Tomcat's revision, and returns the number of changes that are lost. */
     int merge(Map<String, Part> remote, Set<String> fetched) {
-        Map<String, Part> local = capture(fetched::contains);
+        Map<String, Part> local = capture(fetched::contains, Collections.emptyMap());
         Set<String> ours = changed(local);
         boolean isSameUser = hasSameIdentity(local, remote);
         boolean isLogout = Parts.IDENTITY.stream()
@@ -106,7 +115,7 @@ final class Changes {
                 session.replacePart(name, value(mine), value(theirs));
                 // A page may have begun, and fetched the object, during this merge.
                 if (mine != null && session.usage().pages() > 0) {
-                    displaced.add(mine);
+                    displaced.add(mine.withoutOutline());
                 }
             }
         }
@@ -117,18 +126,25 @@ final class Changes {
         return lost;
     }
 
-    private Map<String, Part> capture(Predicate<String> isSuspect) {
+    private Map<String, Part> capture(Predicate<String> isSuspect, Map<String, Part> scanned) {
         Map<String, Part> parts = new HashMap<>();
         session.parts().forEach((name, value) -> {
+            Part fresh = scanned.get(name);
+            if (fresh != null && fresh.outline != null && fresh.value == value) {
+                parts.put(name, fresh);
+                return;
+            }
             Part known = base.get(name);
             if (known != null && (isImmutable(value)
                     ? value.equals(known.value) : value == known.value && !isSuspect.test(name))) {
-                parts.put(name, new Part(name, value, known.digest, known.stamp));
+                parts.put(name, new Part(name, value, known.digest, known.stamp, null));
                 return;
             }
-            Long digest = session.digest(name, value);
+            Outline outline = new Outline();
+            Long digest = session.digest(name, value, outline);
             boolean isUnchanged = known != null && Objects.equals(digest, known.digest);
-            parts.put(name, new Part(name, value, digest, isUnchanged ? known.stamp : digest));
+            Long stamp = isUnchanged ? known.stamp : digest;
+            parts.put(name, new Part(name, value, digest, stamp, outline));
         });
         return parts;
     }
@@ -156,7 +172,7 @@ final class Changes {
 
     private boolean hasChangedInPlace(Part part) {
         return !isImmutable(part.value)
-                && !Objects.equals(part.digest, session.digest(part.name, part.value));
+                && !Objects.equals(part.digest, session.digest(part.name, part.value, null));
     }
 
     private static boolean isImmutable(Object value) {
@@ -165,7 +181,7 @@ final class Changes {
 
     private boolean staysLocal(String name, Object value) {
         try {
-            return session.digest(name, value) == null;
+            return session.digest(name, value, null) == null;
         } catch (StoreException error) {
             // An attribute whose serialization fails would fail every later page too.
             return false;
@@ -196,12 +212,20 @@ final class Changes {
         final Object value;
         final Long digest;
         final Long stamp;
+        /** The stream of the digest, or null if the digest is an earlier one. */
+        final Outline outline;
 
-        Part(String name, Object value, Long digest, Long stamp) {
+        Part(String name, Object value, Long digest, Long stamp, Outline outline) {
             this.name = name;
             this.value = value;
             this.digest = digest;
             this.stamp = stamp;
+            this.outline = outline;
+        }
+
+        /** Returns a copy to keep, because an outline holds on to every object in it. */
+        Part withoutOutline() {
+            return new Part(name, value, digest, stamp, null);
         }
     }
 }

@@ -6,7 +6,6 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import java.io.Closeable;
 import java.io.IOException;
-import java.nio.ByteBuffer;
 import java.util.Collection;
 import java.util.Deque;
 import java.util.HashSet;
@@ -22,7 +21,7 @@ final class Client implements Closeable {
     private static final int CONNECTIONS_MAX = 64;
     private static final long RETRY_PAUSE_MS = 50;
     private static final Pattern HIT =
-            Pattern.compile("VA (\\d{1,9}) c(\\d{1,20}) t(-1|\\d{1,10}) f(\\d{1,10})");
+            Pattern.compile("(?:HD|VA (\\d{1,9})) c(\\d{1,20}) t(-1|\\d{1,10}) f(\\d{1,10})");
 
     private final Address address;
     private final String credentials;
@@ -38,26 +37,34 @@ final class Client implements Closeable {
         this.timeoutNs = MILLISECONDS.toNanos(timeoutMs);
     }
 
-    /** Returns the item, or null if the server says that there is none. */
-    Item get(String key) {
-        return call(encode("mg " + key + " v c t f", null), false, (connection, isRepeated) -> {
+    /**
+     * Returns the item, or null if the server says that there is none. The server may omit the
+     * value if the item has this cas unique, which may be null.
+     */
+    Item get(String key, String knownCasUnique) {
+        String request = "mg " + key + " v c t f" + flag("C", knownCasUnique);
+        return call(false, (connection, isRepeated) -> {
+            connection.write(request, null);
             String line = connection.readLine();
             if (line.equals("EN")) {
                 return null;
             }
             Matcher hit = HIT.matcher(line);
-            if (!hit.matches()) {
+            if (!hit.matches() || hit.group(1) == null && !hit.group(2).equals(knownCasUnique)) {
                 throw refusal(line);
             }
-            return new Item(connection.readValue(Integer.parseInt(hit.group(1))), hit.group(2),
-                    Long.parseLong(hit.group(3)), Long.parseLong(hit.group(4)));
+            byte[] value = hit.group(1) == null
+                    ? null : connection.readValue(Integer.parseInt(hit.group(1)));
+            return new Item(value, hit.group(2), Long.parseLong(hit.group(3)),
+                    Long.parseLong(hit.group(4)));
         });
     }
 
     /** Returns the keys without an item, in one round trip that does not count as their use. */
     Set<String> missing(Collection<String> keys) {
         String lines = "mg " + String.join(" u\r\nmg ", keys) + " u";
-        return call(encode(lines, null), false, (connection, isRepeated) -> {
+        return call(false, (connection, isRepeated) -> {
+            connection.write(lines, null);
             Set<String> missing = new HashSet<>();
             for (String key : keys) {
                 String line = connection.readLine();
@@ -71,31 +78,37 @@ final class Client implements Closeable {
         });
     }
 
-    Outcome add(String key, long exptime, byte[] value) {
-        String line = "add " + key + " 0 " + exptime + " " + value.length;
-        return call(encode(line, value), true, this::readOutcome);
+    /**
+     * Replaces the version with this cas unique, or creates the item if that is null. The item gets
+     * its own cas unique if it has one, and if the server allows that.
+     */
+    Written write(String key, Item item, String replaced) {
+        return call(true, (connection, isRepeated) -> {
+            String line = sendWrite(connection, key, item, replaced);
+            return new Written(outcome(line, isRepeated), confirmed(line, item));
+        });
     }
 
-    /** Uses the classic command, because an oversized {@code ms} would delete the item. */
-    Outcome cas(String key, long exptime, byte[] value, String casUnique) {
-        return call(encodeCas(key, exptime, value, casUnique), true, this::readOutcome);
-    }
-
-    /** Like {@link #cas}, but gives up at the server's first error, and ignores a conflict. */
-    void tryCas(String key, long exptime, byte[] value, String casUnique) {
-        call(encodeCas(key, exptime, value, casUnique), false, (connection, isRepeated) -> {
-            String line = connection.readLine();
-            if (!line.matches("STORED|EXISTS|NOT_FOUND")) {
+    /**
+     * Like {@link #write}, but gives up at the server's first error, and ignores a conflict.
+     * Returns {@link Written#casUnique}.
+     */
+    String tryWrite(String key, Item item, String replaced) {
+        return call(false, (connection, isRepeated) -> {
+            String line = sendWrite(connection, key, item, replaced);
+            if (line.startsWith("SERVER_ERROR")) {
                 throw refusal(line);
             }
-            return null;
+            return outcome(line, isRepeated) == Outcome.DONE ? confirmed(line, item) : null;
         });
     }
 
     /** Deletes the item if it has this cas unique, or in any case if that is null. */
     Outcome delete(String key, String casUnique) {
-        String line = "md " + key + (casUnique == null ? "" : " C" + casUnique);
-        return call(encode(line, null), true, this::readOutcome);
+        return call(true, (connection, isRepeated) -> {
+            connection.write("md " + key + flag("C", casUnique), null);
+            return outcome(connection.readLine(), isRepeated);
+        });
     }
 
     @Override
@@ -104,13 +117,37 @@ final class Client implements Closeable {
         closeIdle();
     }
 
-    private Outcome readOutcome(Connection connection, boolean isRepeated) throws IOException {
-        String line = connection.readLine();
-        switch (line) {
+    /** Returns the reply. Neither {@code ms} nor {@code set} will do: if oversized, they delete. */
+    private static String sendWrite(Connection connection, String key, Item item, String replaced)
+            throws IOException {
+        long exptime = Expiry.exptime(item.ttl, System.currentTimeMillis());
+        if (connection.hasXs) {
+            // The T of xs is never a date.
+            connection.write("xs " + key + " " + item.value.length + " c F" + item.flags
+                    + " T" + (exptime == 0 ? 0 : item.ttl) + flag("E", item.casUnique)
+                    + (replaced == null ? " ME" : flag("C", replaced)), item.value);
+        } else {
+            connection.write((replaced == null ? "add " : "cas ") + key + " " + item.flags + " "
+                    + exptime + " " + item.value.length + flag("", replaced), item.value);
+        }
+        return connection.readLine();
+    }
+
+    private static String confirmed(String reply, Item item) {
+        return reply.equals("HD c" + item.casUnique) ? item.casUnique : null;
+    }
+
+    private static String flag(String letter, String argument) {
+        return argument == null ? "" : " " + letter + argument;
+    }
+
+    private Outcome outcome(String line, boolean isRepeated) throws IOException {
+        switch (line.split(" ", 2)[0]) {
             case "STORED":
             case "HD":
                 return Outcome.DONE;
             case "NOT_STORED":
+            case "NS":
             case "EXISTS":
             case "EX":
                 return isRepeated ? Outcome.EXISTS_ON_REPEAT : Outcome.EXISTS;
@@ -118,8 +155,10 @@ final class Client implements Closeable {
             case "NF":
                 return isRepeated ? Outcome.MISSING_ON_REPEAT : Outcome.MISSING;
             default:
-                boolean isFinal = line.contains("too large") || line.contains("out of memory");
-                if (line.startsWith("SERVER_ERROR") && !isFinal) {
+                if (line.startsWith("SERVER_ERROR object too large")) {
+                    return Outcome.TOO_LARGE;
+                }
+                if (line.startsWith("SERVER_ERROR") && !line.contains("out of memory")) {
                     throw new IOException(line);
                 }
                 throw refusal(line);
@@ -127,7 +166,7 @@ final class Client implements Closeable {
     }
 
     /** Reconnects until the timeout, which begins anew when a write's outcome becomes unknown. */
-    private <T> T call(byte[] request, boolean isWrite, Reader<T> reader) {
+    private <T> T call(boolean isWrite, Command<T> command) {
         long deadline = System.nanoTime() + timeoutNs;
         boolean isRepeated = false;
         while (true) {
@@ -135,8 +174,7 @@ final class Client implements Closeable {
             Connection connection = null;
             try {
                 connection = borrow(deadline);
-                connection.write(request);
-                T reply = reader.read(connection, isRepeated);
+                T reply = command.run(connection, isRepeated);
                 idle.push(connection);
                 connection = null;
                 return reply;
@@ -188,6 +226,7 @@ final class Client implements Closeable {
             if (credentials != null) {
                 logIn(connection);
             }
+            connection.hasXs = hasXs(connection);
             return connection;
         } catch (IOException | StoreException error) {
             connection.close();
@@ -198,20 +237,26 @@ final class Client implements Closeable {
     private void logIn(Connection connection) throws IOException {
         byte[] value = credentials.getBytes(UTF_8);
         // A server without passwords takes this for an item, which must therefore expire at once.
-        connection.write(encode("set raftcached:login 0 -1 " + value.length, value));
+        connection.write("set raftcached:login 0 -1 " + value.length, value);
         String line = connection.readLine();
         if (!line.equals("STORED")) {
             throw refusal(line);
         }
     }
 
-    private StoreException refusal(String line) {
-        String advice = "";
-        if (line.contains("authenticat")) {
-            advice = ": check the manager's username and password";
-        } else if (line.contains("too large")) {
-            advice = ": keep less in the session, or raise -I";
+    /** Asks first, because memcached would run the value of an unknown command as commands. */
+    private boolean hasXs(Connection connection) throws IOException {
+        connection.write("xn", null);
+        String line = connection.readLine();
+        if (!line.equals("MN") && !line.equals("ERROR")) {
+            throw refusal(line);
         }
+        return line.equals("MN");
+    }
+
+    private StoreException refusal(String line) {
+        String advice =
+                line.contains("authenticat") ? ": check the manager's username and password" : "";
         return new StoreException("raftcached at " + address + " replied \""
                 + line.replaceAll("[^ -~]", "?") + "\"" + advice);
     }
@@ -222,24 +267,24 @@ final class Client implements Closeable {
         }
     }
 
-    private static byte[] encodeCas(String key, long exptime, byte[] value, String casUnique) {
-        return encode("cas " + key + " 0 " + exptime + " " + value.length + " " + casUnique, value);
-    }
+    /** The fate of a write. On a repeat, the first attempt may itself have caused the refusal. */
+    enum Outcome { DONE, EXISTS, EXISTS_ON_REPEAT, MISSING, MISSING_ON_REPEAT, TOO_LARGE }
 
-    private static byte[] encode(String line, byte[] value) {
-        byte[] head = (line + "\r\n").getBytes(UTF_8);
-        if (value == null) {
-            return head;
+    /** The reply to a write. */
+    static final class Written {
+        final Outcome outcome;
+        /** The cas unique that the write has chosen, or null unless its reply confirms that. */
+        final String casUnique;
+
+        Written(Outcome outcome, String casUnique) {
+            this.outcome = outcome;
+            this.casUnique = casUnique;
         }
-        return ByteBuffer.allocate(head.length + value.length + 2)
-                .put(head).put(value).put((byte) '\r').put((byte) '\n').array();
     }
 
-    /** The reply to a write. On a repeat, the first attempt may itself have caused the refusal. */
-    enum Outcome { DONE, EXISTS, EXISTS_ON_REPEAT, MISSING, MISSING_ON_REPEAT }
-
-    /** The reply to a read. */
+    /** An item as it is read or written. */
     static final class Item {
+        /** Null if the server has omitted it. */
         final byte[] value;
         final String casUnique;
         /** The remaining seconds, or -1 if the item never expires. */
@@ -254,7 +299,7 @@ final class Client implements Closeable {
         }
     }
 
-    private interface Reader<T> {
-        T read(Connection connection, boolean isRepeated) throws IOException;
+    private interface Command<T> {
+        T run(Connection connection, boolean isRepeated) throws IOException;
     }
 }

@@ -162,10 +162,10 @@ final class ClusterSession extends StandardSession {
         return full == Expiry.NEVER ? brief : Math.min(brief, full);
     }
 
-    /** Returns the digest of a part, or null if the part stays on this Tomcat. */
-    Long digest(String name, Object value) {
+    /** Returns a part's digest, or null if it stays on this Tomcat. The outline may be null. */
+    Long digest(String name, Object value, Outline outline) {
         boolean isExcluded = Parts.isAttribute(name) && exclude(name, value);
-        return isExcluded ? null : owner.codec().digest(name, value);
+        return isExcluded ? null : owner.codec().digest(name, value, outline);
     }
 
     Map<String, Object> parts() {

@@ -1,5 +1,6 @@
 package raftcached.tomcat;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import java.io.ByteArrayOutputStream;
@@ -24,6 +25,9 @@ import java.util.Deque;
 final class Connection implements Closeable {
     private static final int BUFFER_LEN = 16 * 1024;
     private static final int LINE_LEN_MAX = 1024;
+
+    /** Whether the server has raftcached's command {@code xs}. The client sets this once. */
+    boolean hasXs;
 
     private final ByteBuffer input = ByteBuffer.allocate(BUFFER_LEN);
     private final Selector selector;
@@ -68,8 +72,14 @@ final class Connection implements Closeable {
         }
     }
 
-    void write(byte[] request) throws IOException {
-        ByteBuffer output = ByteBuffer.wrap(request);
+    /** Sends a command line, and the value unless that is null. */
+    void write(String line, byte[] value) throws IOException {
+        byte[] head = (line + "\r\n").getBytes(UTF_8);
+        ByteBuffer output = ByteBuffer.wrap(head);
+        if (value != null) {
+            output = ByteBuffer.allocate(head.length + value.length + 2);
+            output.put(head).put(value).put((byte) '\r').put((byte) '\n').flip();
+        }
         while (output.hasRemaining()) {
             if (channel.write(output) == 0) {
                 await(SelectionKey.OP_WRITE);

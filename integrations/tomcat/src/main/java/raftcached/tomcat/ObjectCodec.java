@@ -70,9 +70,9 @@ final class ObjectCodec {
     }
 
     /** Returns the digest of a part, or null if the part is not serializable. */
-    Long digest(String name, Object value) {
+    Long digest(String name, Object value, Outline outline) {
         try {
-            return digest(serialize(value));
+            return digest(serialize(outline, value));
         } catch (NotSerializableException error) {
             if (warned.size() < WARNINGS_MAX && warned.add(String.valueOf(error.getMessage()))) {
                 log.warn("session attribute \"" + name.trim() + "\" stays on this Tomcat, because "
@@ -84,16 +84,16 @@ final class ObjectCodec {
         }
     }
 
-    /** Sets the fields of a stored session that hold its parts. */
-    void encode(Map<String, Object> parts, boolean isForMsm, StoredSession stored)
+    /** Sets the fields of a stored session that hold its parts, and outlines the attributes. */
+    void encode(Map<String, Object> parts, boolean isForMsm, StoredSession stored, Outline outline)
             throws IOException {
         stored.timeout = (Integer) parts.get(Parts.TIMEOUT);
-        stored.attributes = serializeParts(parts, Parts::isAttribute);
+        stored.attributes = serializeParts(parts, Parts::isAttribute, outline);
         stored.containerParts = serializeParts(
-                parts, name -> !Parts.isAttribute(name) && !name.equals(Parts.TIMEOUT));
+                parts, name -> !Parts.isAttribute(name) && !name.equals(Parts.TIMEOUT), null);
         if (isForMsm && parts.containsKey(Parts.PRINCIPAL)) {
             stored.authType = (String) parts.get(Parts.AUTH_TYPE);
-            stored.principal = serialize(parts.get(Parts.PRINCIPAL));
+            stored.principal = serialize(null, parts.get(Parts.PRINCIPAL));
         }
     }
 
@@ -131,8 +131,8 @@ final class ObjectCodec {
         }
     }
 
-    private static byte[] serializeParts(Map<String, Object> parts, Predicate<String> isWanted)
-            throws IOException {
+    private static byte[] serializeParts(Map<String, Object> parts, Predicate<String> isWanted,
+            Outline outline) throws IOException {
         List<Object> objects = new ArrayList<>();
         parts.forEach((name, value) -> {
             if (isWanted.test(name)) {
@@ -140,15 +140,15 @@ final class ObjectCodec {
             }
         });
         objects.add(0, objects.size() / 2);
-        return serialize(objects.toArray());
+        return serialize(outline, objects.toArray());
     }
 
     /** Tries again while another page changes a collection, because pages hold no lock. */
-    private static byte[] serialize(Object... objects) throws IOException {
+    private static byte[] serialize(Outline outline, Object... objects) throws IOException {
         long began = System.nanoTime();
         while (true) {
             ByteArrayOutputStream stream = new ByteArrayOutputStream();
-            try (ObjectOutputStream out = new PasswordlessStream(stream)) {
+            try (ObjectOutputStream out = new PartStream(stream, outline)) {
                 for (Object object : objects) {
                     out.writeObject(object);
                 }
@@ -165,15 +165,35 @@ final class ObjectCodec {
         }
     }
 
-    /** Clears the password in the temporary object that stands for a principal of Tomcat 9. */
-    private static final class PasswordlessStream extends ObjectOutputStream {
-        PasswordlessStream(OutputStream out) throws IOException {
+    /**
+     * Fills an outline unless that is null, and clears the password in the temporary object that
+     * stands for a principal of Tomcat 9.
+     */
+    private static final class PartStream extends ObjectOutputStream {
+        private final Outline outline;
+
+        PartStream(OutputStream out, Outline outline) throws IOException {
             super(out);
+            this.outline = outline;
+            if (outline != null) {
+                outline.clear();
+            }
             enableReplaceObject(true);
         }
 
         @Override
+        public void writeInt(int number) throws IOException {
+            if (outline != null) {
+                outline.addNumber(number);
+            }
+            super.writeInt(number);
+        }
+
+        @Override
         protected Object replaceObject(Object object) {
+            if (outline != null) {
+                outline.addObject(object);
+            }
             if (object != null && object.getClass().getName().equals(PRINCIPAL_PROXY)) {
                 HiddenField password = new HiddenField(object.getClass(), "password");
                 if (password.exists()) {

@@ -7,13 +7,16 @@ import java.io.ByteArrayOutputStream;
 import java.io.Closeable;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.OutputStream;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Map;
 import java.util.Set;
 import java.util.regex.Pattern;
+import java.util.zip.Deflater;
 import java.util.zip.GZIPInputStream;
+import java.util.zip.GZIPOutputStream;
 
 /** The stored sessions of one application, by ID. */
 final class SessionStore implements Closeable {
@@ -21,9 +24,10 @@ final class SessionStore implements Closeable {
     private static final String VALIDITY = "validity:";
     private static final int KEY_LEN_MAX = 250 - VALIDITY.length();
     private static final Pattern PRINTABLE = Pattern.compile("[!-~]+");
-    /** spymemcached sets this flag on the values that it has compressed. */
+    /** The flag of a compressed value, as in spymemcached. */
     private static final int GZIP_FLAG = 2;
     private static final int INFLATED_LEN_MAX = 64 << 20;
+    private static final int BUFFER_LEN = 8192;
 
     private final Client client;
     private final String prefix;
@@ -41,7 +45,16 @@ final class SessionStore implements Closeable {
 
     /** Returns null if there is no such session. */
     Found read(String id) throws UndecodableException {
-        Client.Item item = client.get(key(id));
+        return parse(id, get(id, null));
+    }
+
+    /** See {@link Client#get}. */
+    Client.Item get(String id, String knownCasUnique) {
+        return client.get(key(id), knownCasUnique);
+    }
+
+    /** Returns null if the item is null, or no live session with this ID. */
+    Found parse(String id, Client.Item item) throws UndecodableException {
         if (item == null) {
             return null;
         }
@@ -51,21 +64,22 @@ final class SessionStore implements Closeable {
     }
 
     /** Creates the item if the cas unique is null, and otherwise replaces that version. */
-    Client.Outcome write(String id, byte[] value, long ttl, String casUnique) {
-        long exptime = Expiry.exptime(ttl, System.currentTimeMillis());
-        return casUnique == null
-                ? client.add(key(id), exptime, value)
-                : client.cas(key(id), exptime, value, casUnique);
+    Client.Written write(Snapshot snapshot, String replaced, boolean compresses) {
+        Client.Item item = item(snapshot.value, snapshot.casUnique, snapshot.ttl, compresses);
+        return client.write(key(snapshot.id), item, replaced);
     }
 
     /**
      * Gives an item its full TTL. It is rewritten, because a touch could shorten a timeout that was
-     * raised meanwhile, and because MSM judges idleness by the time in the value.
+     * raised meanwhile, and because MSM judges idleness by the time in the value. Returns {@link
+     * Client.Written#casUnique}.
      */
-    void refresh(Found found) {
+    String refresh(Found found) {
         long nowMs = System.currentTimeMillis();
-        client.tryCas(key(found.stored.id), Expiry.exptime(Expiry.ttl(found.stored.timeout), nowMs),
-                StoredSession.withAccess(found.value, nowMs), found.item.casUnique);
+        Client.Item item = item(StoredSession.withAccess(found.value, nowMs),
+                found.stored.casUnique(nowMs), Expiry.ttl(found.stored.timeout),
+                (found.item.flags & GZIP_FLAG) != 0);
+        return client.tryWrite(key(found.stored.id), item, found.item.casUnique);
     }
 
     Client.Outcome delete(String id, String casUnique) {
@@ -98,13 +112,33 @@ final class SessionStore implements Closeable {
     private boolean hasExpiredInMsm(StoredSession stored) {
         long idle = MILLISECONDS.toSeconds(System.currentTimeMillis() - stored.accessedMs);
         return stored.isFromMsm() && stored.timeout > 0 && idle > Expiry.ttl(stored.timeout)
-                && client.get(VALIDITY + key(stored.id)) == null;
+                && client.get(VALIDITY + key(stored.id), null) == null;
+    }
+
+    private static Client.Item item(byte[] value, String casUnique, long ttl, boolean compresses) {
+        return new Client.Item(
+                compresses ? deflate(value) : value, casUnique, ttl, compresses ? GZIP_FLAG : 0);
+    }
+
+    private static byte[] deflate(byte[] value) {
+        // No Tomcat would read such a session again, so its user would be logged out.
+        if (value.length > INFLATED_LEN_MAX) {
+            throw new StoreException("a session of " + value.length + " bytes is too large to be"
+                    + " compressed: keep it within " + INFLATED_LEN_MAX + " bytes");
+        }
+        ByteArrayOutputStream compressed = new ByteArrayOutputStream();
+        try (OutputStream out = new FastGzipStream(compressed)) {
+            out.write(value);
+        } catch (IOException error) {
+            throw new AssertionError("a stream in memory does not fail", error);
+        }
+        return compressed.toByteArray();
     }
 
     private static byte[] inflate(byte[] value) throws UndecodableException {
         try (InputStream in = new GZIPInputStream(new ByteArrayInputStream(value))) {
             ByteArrayOutputStream out = new ByteArrayOutputStream();
-            byte[] buffer = new byte[8192];
+            byte[] buffer = new byte[BUFFER_LEN];
             for (int count = in.read(buffer); count >= 0; count = in.read(buffer)) {
                 out.write(buffer, 0, count);
                 if (out.size() > INFLATED_LEN_MAX) {
@@ -114,6 +148,13 @@ final class SessionStore implements Closeable {
             return out.toByteArray();
         } catch (IOException error) {
             throw new UndecodableException(error);
+        }
+    }
+
+    private static final class FastGzipStream extends GZIPOutputStream {
+        FastGzipStream(OutputStream out) throws IOException {
+            super(out, BUFFER_LEN);
+            def.setLevel(Deflater.BEST_SPEED);
         }
     }
 

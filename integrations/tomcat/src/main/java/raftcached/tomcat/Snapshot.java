@@ -2,7 +2,10 @@ package raftcached.tomcat;
 
 import java.io.IOException;
 import java.security.SecureRandom;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 
 /** A live session as one write stores it. */
@@ -13,8 +16,11 @@ final class Snapshot {
     final String id;
     final long revision = REVISIONS.nextLong();
     final Map<String, Changes.Part> parts;
+    final int timeout;
     final long ttl;
     final byte[] value;
+    final String casUnique;
+    private final Outline attributes = new Outline();
 
     private Snapshot(String id, ClusterSession session, Map<String, Changes.Part> parts) {
         this.id = id;
@@ -35,21 +41,30 @@ final class Snapshot {
         }
         ttl = session.ttl(values);
         try {
-            manager.codec().encode(values, manager.getMsmCompatible(), stored);
+            manager.codec().encode(values, manager.getMsmCompatible(), stored, attributes);
             value = stored.encode();
         } catch (IOException error) {
             throw new StoreException("cannot serialize the session", error);
         }
+        timeout = stored.timeout;
+        casUnique = stored.casUnique();
     }
 
     /**
      * Serializes a session that other pages may be changing. A {@code HashMap} then gives a torn
      * stream without an exception, so parts that never hold still must prove to be decodable.
+     *
+     * <p>A page that is alone compares outlines instead of taking the digests again. That still
+     * finds a collection torn by a thread that has kept a reference to it.
      */
-    static Snapshot take(String id, ClusterSession session, Changes changes) {
+    static Snapshot take(String id, ClusterSession session, Changes changes,
+            Map<String, Changes.Part> scanned) {
         for (int attempt = 1;; attempt++) {
-            Snapshot snapshot = new Snapshot(id, session, changes.capture());
-            if (changes.areUnchanged(snapshot.parts)) {
+            Snapshot snapshot = new Snapshot(
+                    id, session, changes.complete(attempt == 1 ? scanned : Collections.emptyMap()));
+            boolean isIntact = session.usage().isAlone() && snapshot.hasOutlineOfDigests();
+            if (changes.areUnchanged(
+                    snapshot.parts, name -> !(isIntact && Parts.isAttribute(name)))) {
                 return snapshot;
             }
             try {
@@ -67,5 +82,26 @@ final class Snapshot {
 
     boolean matches(SessionStore.Found found) {
         return found != null && found.stored.revision == revision;
+    }
+
+    private boolean hasOutlineOfDigests() {
+        List<Outline> outlines = new ArrayList<>();
+        // No digest has covered the count, the names, or the immutable values that are unchanged.
+        Outline rest = new Outline();
+        int count = 0;
+        for (Changes.Part part : parts.values()) {
+            if (part.stamp != null && Parts.isAttribute(part.name)) {
+                count++;
+                rest.addObject(part.name);
+                if (part.outline == null) {
+                    rest.addObject(part.value);
+                } else {
+                    outlines.add(part.outline);
+                }
+            }
+        }
+        rest.addObject(count);
+        outlines.add(rest);
+        return attributes.isUnionOf(outlines);
     }
 }

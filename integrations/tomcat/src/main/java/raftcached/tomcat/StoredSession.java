@@ -36,6 +36,8 @@ final class StoredSession {
     private static final long MAGIC = 0x7263736573733031L;
     private static final int FOOTER_LEN = 12;
     private static final int HEADER_FIXED_LEN = 52;
+    /** A bit that the cas uniques which a server counts up do not reach. */
+    private static final long CHOSEN_BIT = 1L << 62;
     private static final int[] ACCESS_OFFSETS = {12, 26, 34};
     private static final List<String> AUTH_TYPES =
             Arrays.asList(null, "BASIC", "CLIENT_CERT", "DIGEST", "FORM");
@@ -85,6 +87,21 @@ final class StoredSession {
 
     boolean isFromMsm() {
         return version == null;
+    }
+
+    /**
+     * Returns the cas unique that a write chooses for this value, or null if MSM wrote the value.
+     *
+     * <p>A server's own cas uniques begin again in a new cluster, so that an equal one does not
+     * prove an equal value. This one does, because it has 62 random bits of the revision.
+     */
+    String casUnique() {
+        return casUnique(accessedMs);
+    }
+
+    /** Returns the cas unique that the value has after {@link #withAccess}. */
+    String casUnique(long atMs) {
+        return isFromMsm() ? null : Long.toString(CHOSEN_BIT | (revision + atMs) & CHOSEN_BIT - 1);
     }
 
     byte[] encode() throws IOException {

@@ -1,7 +1,6 @@
 package raftcached.tomcat;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
-import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import java.util.Map;
 import java.util.Set;
@@ -34,17 +33,15 @@ final class Synchronizer {
     private volatile int losses;
 
     // Read and written under the lock.
-    /** Null after a write, whose reply does not have it. */
-    private String casUnique;
+    private final KnownItem item;
     private long revision;
-    private long ttl;
-    private long ttlSeenAtNs;
 
     Synchronizer(ClusterSession session, SessionManager manager) {
         this.session = session;
         this.manager = manager;
         store = manager.store();
         changes = new Changes(session);
+        item = new KnownItem(store);
     }
 
     String storedId() {
@@ -164,14 +161,18 @@ final class Synchronizer {
     private void saveChanges(Set<String> fetched) {
         try {
             long deadline = deadline();
-            while (isCurrent() && (changes.exist(fetched) || !isStored())) {
-                if (storedId != null && !isStored()) {
-                    rotate();
+            while (isCurrent()) {
+                Map<String, Changes.Part> scanned = changes.scan(fetched);
+                if (isStored() && !changes.exist(scanned)) {
                     return;
                 }
-                if (storedId != null && casUnique == null) {
+                if (storedId != null && !isStored()) {
+                    rotate(scanned);
+                    return;
+                }
+                if (storedId != null && !item.hasCasUnique()) {
                     apply(store.read(storedId), fetched);
-                } else if (write(fetched)) {
+                } else if (write(scanned, fetched)) {
                     return;
                 } else {
                     requireTime(deadline);
@@ -187,14 +188,15 @@ final class Synchronizer {
     }
 
     /** Returns false if another Tomcat wrote first, whose revision has then been merged. */
-    private boolean write(Set<String> fetched) throws UndecodableException {
+    private boolean write(Map<String, Changes.Part> scanned, Set<String> fetched)
+            throws UndecodableException {
         String id = storedId == null ? session.getIdInternal() : storedId;
-        Snapshot snapshot = Snapshot.take(id, session, changes);
+        Snapshot snapshot = Snapshot.take(id, session, changes, scanned);
         // After a rotation by another page, the parts may hold a login that the old ID must lack.
         if (!snapshot.id.equals(session.getIdInternal())) {
             return false;
         }
-        Client.Outcome outcome = store.write(snapshot.id, snapshot.value, snapshot.ttl, casUnique);
+        Client.Outcome outcome = item.write(snapshot, storedId == null);
         if (outcome == Client.Outcome.MISSING || outcome == Client.Outcome.MISSING_ON_REPEAT) {
             state = State.VANISHED;
             return true;
@@ -213,9 +215,9 @@ final class Synchronizer {
     }
 
     /** Adds the new ID and deletes the old one, from which nothing is merged. */
-    private void rotate() throws UndecodableException {
-        Snapshot snapshot = Snapshot.take(session.getIdInternal(), session, changes);
-        if (store.write(snapshot.id, snapshot.value, snapshot.ttl, null) != Client.Outcome.DONE
+    private void rotate(Map<String, Changes.Part> scanned) throws UndecodableException {
+        Snapshot snapshot = Snapshot.take(session.getIdInternal(), session, changes, scanned);
+        if (item.write(snapshot, true) != Client.Outcome.DONE
                 && !snapshot.matches(store.read(snapshot.id))) {
             throw new StoreException("another session has the new ID");
         }
@@ -240,10 +242,15 @@ final class Synchronizer {
         state = State.VANISHED;
     }
 
+    /** Returns the value that the session now has, or null if none was fetched or applied. */
     private SessionStore.Found pull() throws UndecodableException {
-        SessionStore.Found found = store.read(storedId);
+        Client.Item read = isCurrent() ? item.reread(storedId) : store.get(storedId, null);
+        if (read != null && read.value == null) {
+            return null;
+        }
+        SessionStore.Found found = store.parse(storedId, read);
         apply(found, session.usage().fetched(false));
-        return isCurrent() ? found : null;
+        return isCurrent() && found.stored.revision == revision ? found : null;
     }
 
     private void apply(SessionStore.Found found, Set<String> fetched) throws UndecodableException {
@@ -286,8 +293,7 @@ final class Synchronizer {
     private void remember(SessionStore.Found found) {
         storedId = found.stored.id;
         revision = found.stored.revision;
-        casUnique = found.item.casUnique;
-        rememberTtl(found.item.ttl);
+        item.remember(found);
         session.restoreTimes(found.stored.createdMs, found.stored.accessedMs);
     }
 
@@ -295,43 +301,26 @@ final class Synchronizer {
         changes.markSaved(saved.parts);
         storedId = saved.id;
         revision = saved.revision;
-        casUnique = null;
-        rememberTtl(saved.ttl);
-    }
-
-    private void rememberTtl(long seconds) {
-        ttl = seconds;
-        ttlSeenAtNs = System.nanoTime();
     }
 
     private void refresh(SessionStore.Found found) {
-        if (found == null) {
-            return;
-        }
-        long full = Expiry.ttl(found.stored.timeout);
-        boolean hasTtlOfMsm = found.stored.isFromMsm() && found.item.ttl > full;
-        if (hasTtlOfMsm || Expiry.needsRefresh(found.item.ttl, found.stored.timeout)) {
-            casUnique = null;
-            // The next page tries again after a failure, so that this one waits only once.
-            rememberTtl(full);
-            try {
-                store.refresh(found);
-            } catch (StoreException error) {
-                manager.report("the TTL of a session was not refreshed", error);
+        try {
+            if (found != null) {
+                item.refresh(found);
             }
+        } catch (StoreException error) {
+            manager.report("the TTL of a session was not refreshed", error);
         }
     }
 
     /** Idleness counts from the end of a page, which may have outlasted the slack. */
     private void refreshAfterPage() {
-        long left = Math.max(0, ttl - NANOSECONDS.toSeconds(System.nanoTime() - ttlSeenAtNs));
         int timeout = session.getMaxInactiveInterval();
-        if (ttl != Expiry.NEVER && Expiry.needsRefresh(left, timeout)
-                && session.ttl(session.parts()) == Expiry.ttl(timeout)) {
+        if (item.needsRefresh(timeout) && session.ttl(session.parts()) == Expiry.ttl(timeout)) {
             try {
                 refresh(pull());
             } catch (StoreException | UndecodableException error) {
-                rememberTtl(Expiry.ttl(timeout));
+                item.rememberTtl(Expiry.ttl(timeout));
                 manager.report("the TTL of a session was not refreshed", error);
             }
         }

@@ -7,12 +7,16 @@ import java.util.Set;
 final class Usage {
     private final Set<String> fetched = new HashSet<>();
     private int pages;
+    /** The thread of a page that has had the session to itself since it began, or null. */
+    private Thread soleUser;
 
     synchronized void enter() {
+        soleUser = pages == 0 ? Thread.currentThread() : null;
         pages++;
     }
 
     synchronized void leave() {
+        soleUser = null;
         pages = Math.max(0, pages - 1);
     }
 
@@ -20,7 +24,13 @@ final class Usage {
         return pages;
     }
 
+    /** Tells whether no other page or thread has asked for the session during this page. */
+    synchronized boolean isAlone() {
+        return soleUser == Thread.currentThread();
+    }
+
     synchronized void noteFetched(String name) {
+        soleUser = isAlone() ? soleUser : null;
         fetched.add(name);
     }
 

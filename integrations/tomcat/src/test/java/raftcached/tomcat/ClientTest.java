@@ -26,14 +26,14 @@ class ClientTest {
     @Test
     void onlyEnIsAMissAndOtherRepliesCloseTheConnection() {
         String[] lines = {"", "END", "HD", "ERROR", "SERVER_ERROR no quorum", "VA -1 c1 t1 f0",
-            "VA 99999999999 c1 t1 f0", "VA 1", "-ERR unknown command"};
+            "VA 99999999999 c1 t1 f0", "VA 1", "HD c1 t1 f0", "-ERR unknown command"};
         for (String line : lines) {
             server.replies.put("mg", line + "\r\n");
-            assertThrows(StoreException.class, () -> client.get("key"), line);
+            assertThrows(StoreException.class, () -> client.get("key", null), line);
         }
         server.replies.clear();
-        assertNull(client.get("key"));
-        assertNull(client.get("key"));
+        assertNull(client.get("key", null));
+        assertNull(client.get("key", null));
         assertEquals(lines.length + 1, server.connections.get());
     }
 
@@ -42,7 +42,7 @@ class ClientTest {
         try (Client hasty = new Client(new Address(server.address()), null, 100)) {
             for (String reply : new String[] {"", "EN", "VA 999999999 c1 t1 f0\r\nx"}) {
                 server.replies.put("mg", reply);
-                assertThrows(StoreException.class, () -> hasty.get("key"), reply);
+                assertThrows(StoreException.class, () -> hasty.get("key", null), reply);
             }
         }
     }
@@ -52,22 +52,24 @@ class ClientTest {
         server.replies.put("md", "HD\r\nEN\r\n");
         server.put("key", new byte[1], 0);
         client.delete("other", null);
-        assertNotNull(client.get("key"));
+        assertNotNull(client.get("key", null));
     }
 
     @Test
     void aValueMayExceedTheSocketBuffers() {
         byte[] value = new byte[8 << 20];
         new Random(0).nextBytes(value);
-        assertEquals(Client.Outcome.DONE, client.add("key", 0, value));
-        assertArrayEquals(value, client.get("key").value);
+        Client.Item item = new Client.Item(value, null, Expiry.NEVER, 0);
+        assertEquals(Client.Outcome.DONE, client.write("key", item, null).outcome);
+        assertArrayEquals(value, client.get("key", null).value);
     }
 
     @Test
     void aWrongPasswordIsTriedOnceAndNotLogged() {
         server.replies.put("set", "CLIENT_ERROR authentication failure\r\n");
         try (Client guest = new Client(new Address(server.address()), "ada secret", 30_000)) {
-            String message = assertThrows(StoreException.class, () -> guest.get("k")).getMessage();
+            String message =
+                    assertThrows(StoreException.class, () -> guest.get("k", null)).getMessage();
             assertTrue(message.contains("password") && !message.contains("secret"), message);
         }
         assertEquals(Arrays.asList("set"), server.verbs);

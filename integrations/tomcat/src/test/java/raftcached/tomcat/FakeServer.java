@@ -11,6 +11,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -22,8 +23,14 @@ final class FakeServer implements Closeable {
     final Map<String, Client.Item> items = new ConcurrentHashMap<>();
     /** The replies, by verb, that are sent instead of running the command. */
     final Map<String, String> replies = new ConcurrentHashMap<>();
+    /** The verbs of the commands, without the {@code xn} that opens a connection. */
     final List<String> verbs = Collections.synchronizedList(new ArrayList<>());
     final AtomicInteger connections = new AtomicInteger();
+    /** The bytes of all replies. */
+    final AtomicInteger sentLen = new AtomicInteger();
+    volatile int valueLenMax = Integer.MAX_VALUE;
+    /** Like memcached 1.6.18, the server then has no {@code xs}, and never omits a value. */
+    volatile boolean isMemcached;
 
     private final ServerSocket listener;
     private long casUnique;
@@ -45,6 +52,12 @@ final class FakeServer implements Closeable {
         items.put(key, new Client.Item(value, Long.toString(++casUnique), ttl == 0 ? -1 : ttl, 0));
     }
 
+    /** Forgets the items, and counts cas uniques from the beginning, as a new cluster does. */
+    synchronized void restart() {
+        items.clear();
+        casUnique = 0;
+    }
+
     @Override
     public void close() throws IOException {
         listener.close();
@@ -59,14 +72,17 @@ final class FakeServer implements Closeable {
             while (true) {
                 String[] words = readLine(in).split(" ");
                 byte[] value = null;
-                if (!words[0].startsWith("m")) {
-                    value = new byte[Integer.parseInt(words[4])];
+                if (words[0].matches("xs|set|add|cas")) {
+                    value = new byte[Integer.parseInt(words[words[0].equals("xs") ? 2 : 4])];
                     in.readFully(value);
                     readLine(in);
                 }
-                verbs.add(words[0]);
+                if (!words[0].equals("xn")) {
+                    verbs.add(words[0]);
+                }
                 String reply = replies.get(words[0]);
                 reply = reply == null ? run(words, value) + "\r\n" : reply;
+                sentLen.addAndGet(reply.length());
                 socket.getOutputStream().write(reply.getBytes(ISO_8859_1));
             }
         } catch (IOException closed) {
@@ -75,28 +91,52 @@ final class FakeServer implements Closeable {
     }
 
     private synchronized String run(String[] words, byte[] value) {
+        if (words[0].startsWith("x") && isMemcached) {
+            return "ERROR";
+        }
+        if (words[0].equals("xn")) {
+            return "MN";
+        }
         Client.Item item = items.get(words[1]);
+        String compared = words[0].equals("cas") ? words[5] : flag(words, "C");
+        boolean matches = item != null && item.casUnique.equals(compared);
         if (words[0].equals("mg")) {
             if (item == null || words[2].equals("u")) {
                 return item == null ? "EN" : "HD";
             }
-            return "VA " + item.value.length + " c" + item.casUnique + " t" + item.ttl + " f0\r\n"
-                    + new String(item.value, ISO_8859_1);
+            String flags = " c" + item.casUnique + " t" + item.ttl + " f" + item.flags;
+            return matches && !isMemcached ? "HD" + flags : "VA " + item.value.length + flags
+                    + "\r\n" + new String(item.value, ISO_8859_1);
         }
         if (words[0].equals("md")) {
-            if (item != null && words.length > 2 && !words[2].equals("C" + item.casUnique)) {
+            if (item != null && compared != null && !matches) {
                 return "EX";
             }
             return items.remove(words[1]) == null ? "NF" : "HD";
         }
-        if (words[0].equals("add") && item != null) {
-            return "NOT_STORED";
+        boolean isMeta = words[0].equals("xs");
+        if (value.length > valueLenMax) {
+            return "SERVER_ERROR object too large for cache";
         }
-        if (words[0].equals("cas") && (item == null || !item.casUnique.equals(words[5]))) {
-            return item == null ? "NOT_FOUND" : "EXISTS";
+        if (compared == null && item != null) {
+            return isMeta ? "NS c0" : "NOT_STORED";
         }
-        put(words[1], value, Long.parseLong(words[3]));
-        return "STORED";
+        if (compared != null && item == null) {
+            return isMeta ? "NF c0" : "NOT_FOUND";
+        }
+        if (compared != null && !matches) {
+            return isMeta ? "EX c0" : "EXISTS";
+        }
+        String chosen = flag(words, "E") == null ? Long.toString(++casUnique) : flag(words, "E");
+        long ttl = Long.parseLong(isMeta ? flag(words, "T") : words[3]);
+        long flags = Long.parseLong(isMeta ? flag(words, "F") : words[2]);
+        items.put(words[1], new Client.Item(value, chosen, ttl == 0 ? -1 : ttl, flags));
+        return isMeta ? "HD c" + chosen : "STORED";
+    }
+
+    private static String flag(String[] words, String letter) {
+        return Arrays.stream(words).skip(2).filter(word -> word.startsWith(letter))
+                .map(word -> word.substring(1)).findFirst().orElse(null);
     }
 
     private static String readLine(DataInputStream in) throws IOException {

@@ -72,7 +72,7 @@ class FuzzTest {
         stored.id = "0123456789ABCDEF";
         stored.version = "2";
         stored.stamps.put("cart", 1L);
-        codec.encode(parts, true, stored);
+        codec.encode(parts, true, stored, null);
         byte[] ours = stored.encode();
         byte[] msm = Arrays.copyOf(ours, ByteBuffer.wrap(ours).getInt(ours.length - 12));
         ByteArrayOutputStream compressed = new ByteArrayOutputStream();

@@ -43,10 +43,10 @@ class SessionManagerTest extends TwoManagers {
     void aFailedRefreshFailsNoPage() {
         String id = create(one, "a", 1);
         server.put(PREFIX + id, server.items.get(PREFIX + id).value, 5);
-        server.replies.put("cas", "SERVER_ERROR no quorum\r\n");
+        server.replies.put("xs", "SERVER_ERROR no quorum\r\n");
         server.verbs.clear();
         assertEquals(1, read(one, id, "a"));
-        assertEquals(Arrays.asList("mg", "cas"), server.verbs);
+        assertEquals(Arrays.asList("mg", "xs"), server.verbs);
     }
 
     @Test

@@ -1,0 +1,97 @@
+package raftcached.tomcat;
+
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+/**
+ * A session's item as this Tomcat has last read or written it. The caller holds the lock of the
+ * {@link Synchronizer}.
+ */
+final class KnownItem {
+    private final SessionStore store;
+    /** Null if a write has not told it. */
+    private String casUnique;
+    /** Whether no other value can have this cas unique, see {@link StoredSession#casUnique}. */
+    private boolean identifiesValue;
+    private int timeout;
+    private long ttl;
+    private long ttlSeenAtNs;
+    /** The length from which the server has refused this session, so that it is not sent twice. */
+    private int refusedLen = Integer.MAX_VALUE;
+
+    KnownItem(SessionStore store) {
+        this.store = store;
+    }
+
+    boolean hasCasUnique() {
+        return casUnique != null;
+    }
+
+    void remember(SessionStore.Found found) {
+        casUnique = found.item.casUnique;
+        identifiesValue = casUnique.equals(found.stored.casUnique());
+        timeout = found.stored.timeout;
+        rememberTtl(found.item.ttl);
+    }
+
+    void rememberTtl(long seconds) {
+        ttl = seconds;
+        ttlSeenAtNs = System.nanoTime();
+    }
+
+    boolean needsRefresh(int sessionTimeout) {
+        long left = Math.max(0, ttl - NANOSECONDS.toSeconds(System.nanoTime() - ttlSeenAtNs));
+        return ttl != Expiry.NEVER && Expiry.needsRefresh(left, sessionTimeout);
+    }
+
+    /** Reads the item, without its value if that is unchanged and no refresh needs it. */
+    Client.Item reread(String id) {
+        if (identifiesValue && !needsRefresh(timeout)) {
+            Client.Item item = store.get(id, casUnique);
+            if (item == null || item.value != null) {
+                return item;
+            }
+            rememberTtl(item.ttl);
+            if (!needsRefresh(timeout)) {
+                return item;
+            }
+        }
+        return store.get(id, null);
+    }
+
+    /** Creates the item, or replaces the known version. Only a refused value is compressed. */
+    Client.Outcome write(Snapshot snapshot, boolean isNew) {
+        String replaced = isNew ? null : casUnique;
+        rememberWrite(null);
+        timeout = snapshot.timeout;
+        rememberTtl(snapshot.ttl);
+        boolean compresses = snapshot.value.length >= refusedLen;
+        Client.Written written = store.write(snapshot, replaced, compresses);
+        if (written.outcome == Client.Outcome.TOO_LARGE && !compresses) {
+            refusedLen = snapshot.value.length;
+            written = store.write(snapshot, replaced, true);
+        }
+        if (written.outcome == Client.Outcome.TOO_LARGE) {
+            throw new StoreException("a session of " + snapshot.value.length + " bytes is too large"
+                    + " for an item, even compressed: keep less in the session, or raise -I");
+        }
+        rememberWrite(written.casUnique);
+        return written.outcome;
+    }
+
+    /** Gives the item its full TTL, if that is due. */
+    void refresh(SessionStore.Found found) {
+        long full = Expiry.ttl(found.stored.timeout);
+        boolean hasTtlOfMsm = found.stored.isFromMsm() && found.item.ttl > full;
+        if (hasTtlOfMsm || Expiry.needsRefresh(found.item.ttl, found.stored.timeout)) {
+            rememberWrite(null);
+            // The next page tries again after a failure, so that this one waits only once.
+            rememberTtl(full);
+            rememberWrite(store.refresh(found));
+        }
+    }
+
+    private void rememberWrite(String chosenCasUnique) {
+        casUnique = chosenCasUnique;
+        identifiesValue = chosenCasUnique != null;
+    }
+}
