@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 
 import contract
 import crawler
+import locks
 import outages
 import phpmyadmin
 import plain
@@ -23,7 +24,7 @@ from servers import IS_QUICK, PREFIXES, Site
 
 def cases() -> Iterator[tuple[str, Callable[..., None], list[str]]]:
     """The topic, the function and its arguments after the site."""
-    for module in (contract, plain, situations, outages, phpmyadmin, crawler):
+    for module in (contract, plain, locks, situations, outages, phpmyadmin, crawler):
         for name, test in vars(module).items():
             if name.startswith("test_" if IS_QUICK else ("test_", "full_test_")):
                 if "framework" in inspect.signature(test).parameters:

@@ -4,7 +4,7 @@ import socket
 
 from cluster import HOST, free_ports
 from servers import TIMEOUT_S, Site
-from shopper import COOKIE, Shopper, ask, flag, same, shown
+from shopper import BEFORE_EXPIRY, COOKIE, Shopper, ask, flag, kill_process, same, shown
 
 BUFFERS = ("output_buffering = 0", "output_buffering = 4096")
 
@@ -61,6 +61,26 @@ def test_an_expired_lock_overwrites_and_releases_nothing(site: Site) -> None:
     same((late.finish()[0], user.page()[0]), (500, 503))
     same(user.do("&start[read_and_close]=1")["cart"], ["newer"])
     same(holder.finish()[0], 200)
+
+
+def test_a_background_job_keeps_a_lock_only_without_the_extension_sockets(site: Site) -> None:
+    address = f"{HOST}:{site.agents[0][1]}"
+    for ini in ("", "disable_functions = socket_recvmsg"):
+        user = Shopper(site.server("php", address=address, options=BEFORE_EXPIRY, ini=ini))
+        # The job also inherits the connection to nginx, which may wait for it.
+        slow = user.slow("job,close,wait")
+        has_sockets = user.do("sockets")["sockets"]
+        kill_process(user.server, "job")
+        slow.finish()
+        slow = user.slow("pid,job,wait")
+        kill_process(user.server, "worker")
+        if has_sockets:
+            user.do()
+        else:
+            Shopper(user.server)
+            same(ask(site, f"mg {user.lock_key}"), "HD")
+        kill_process(user.server, "job")
+        same((slow.finish()[0], user.do()["user"]), (502, "ann"))
 
 
 def test_php_memcached_shares_the_locks(site: Site) -> None:
