@@ -2,11 +2,12 @@
 # Tests the session handler in integrations/php. README.md names the stages, which also install
 # the Debian packages.
 #
-# usage: run.sh unit | types | sites [PATTERN] | versions [PATTERN]
+# usage: run.sh unit | types | sites [PATTERN] | versions [PATTERN] | bench [PART...]
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
-installed=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}/php")
+target=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
+installed="$target/php"
 # shellcheck source=tests/shared/cached.sh
 . "$root/tests/shared/cached.sh"
 cd "$root/integrations/php"
@@ -27,14 +28,34 @@ types() {
         --index-only-files /usr/share/php/Illuminate,/usr/share/php/Symfony src
 }
 
-play() {
-    PYTHONPATH="$root/tests/shared:$root/tests/stores:$root/tests/stores/slow" \
-        python3 -uB "$here/main.py" "$@"
+with_modules() {
+    PYTHONPATH="$here:$root/tests/shared:$root/tests/stores:$root/tests/stores/slow" \
+        python3 -uB "$@"
+}
+
+play() { with_modules "$here/main.py" "$@"; }
+
+bench() { with_modules "$root/benches/applications/php_locks.py" "$@"; }
+
+# Sets OLD_BIN to the last release, which is built unless RAFTCACHED_RELEASES has it.
+find_last_release() {
+    local commit
+    commit=$(awk '!/^#/ { print $1 }' "$root/tests/versions.txt")
+    OLD_BIN=$(cd "$root" && realpath -m "${RAFTCACHED_RELEASES-}/raftcached-$commit")
+    if [ ! -x "$OLD_BIN" ]; then
+        OLD_BIN="$target/tools/$commit/bin/raftcached"
+        [ -x "$OLD_BIN" ] || cargo install --locked --git "file://$root" --rev "$commit" \
+            --root "$target/tools/$commit" raftcached
+    fi
+    export OLD_BIN
 }
 
 sites() {
-    [ -n "${QUICK-}" ] || "$root/tests/run" --install dbconfig-no-thanks phpmyadmin \
-        mariadb-server-core mariadb-client-core
+    if [ -z "${QUICK-}" ]; then
+        "$root/tests/run" --install dbconfig-no-thanks phpmyadmin mariadb-server-core \
+            mariadb-client-core
+        find_last_release
+    fi
     play "$@"
 }
 
@@ -66,6 +87,6 @@ versions() {
 }
 
 case "${1-}" in
-    unit | types | sites | versions) "$@" ;;
+    unit | types | sites | versions | bench) "$@" ;;
     *) sed -n 's/^# usage/usage/p' "$here/run.sh" >&2; exit 2 ;;
 esac

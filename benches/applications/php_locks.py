@@ -1,0 +1,200 @@
+"""Measures what the locks of the PHP handler cost, beside the handler of the last release.
+
+Run it as root with `tests/php/run.sh bench [PART...]`. The servers of one part take turns, and each
+figure is the median of three rounds, followed by the lowest and the highest.
+"""
+
+import argparse
+import concurrent.futures
+import contextlib
+import functools
+import os
+import pathlib
+import random
+import shutil
+import signal
+import statistics
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+
+from browser import Browser
+from cluster import HOST, Process, free_ports
+from deployment import FORWARDER, Deployment
+from servers import Server, Site, last_release, launch
+from shopper import Shopper, same
+
+PAGE = pathlib.Path(__file__).with_name("page.php")
+ROUND_COUNT = 3
+TAB_COUNT = 30
+TAB_WORK_US = 10_000
+
+
+class Loopback(Deployment):
+    """The nodes talk to each other without a forwarder."""
+
+    def process(self, i: int, name: str, directory: str | pathlib.Path) -> Process:
+        node = super().process(i, name, directory)
+        self.links.clear()
+        node.argv[node.argv.index("--peer-listen") + 1] = f"{HOST}:{self.peer_ports[i]}"
+        return node
+
+
+@contextlib.contextmanager
+def started(deployment: Callable[..., Deployment]) -> Iterator[Site]:
+    with tempfile.TemporaryDirectory(prefix="raftcached-php-") as name:
+        site = Site(pathlib.Path(name), deployment)
+        # PHP runs as www-data.
+        site.directory.chmod(0o755)
+        with site.scope():
+            site.start()
+            yield site
+
+
+def serve(site: Site, store: str, port: int, commit: str = "") -> Server:
+    server = site.server(
+        "php",
+        store,
+        address=f"{HOST}:{port}",
+        # In strict mode, php-memcached would read each session twice.
+        ini="session.use_strict_mode = 0" if store == "memcached" else "",
+        script=PAGE.name,
+        commit=commit,
+        worker_count=TAB_COUNT,
+    )
+    shutil.copy(PAGE, server.home)
+    return server
+
+
+def handlers(site: Site) -> dict[str, Server]:
+    port = site.agents[0][1]
+    return {
+        "last release": serve(site, "ours", port, last_release()),
+        "this build": serve(site, "ours", port),
+    }
+
+
+def view(user: Browser, server: Server, query: str) -> tuple[int, float]:
+    """Returns the session's count of pages, and the seconds that the page spent on its session."""
+    status, body = user.request(server.port, f"/?{query}")
+    same(status, 200)
+    _, count, spent_us = body.rstrip(";").split()
+    return int(count), int(spent_us) / 1e6
+
+
+def take_turns(
+    servers: dict[str, Server], turn_count: int, measure: Callable[[Server], float]
+) -> dict[str, list[float]]:
+    """Returns each server's median in each round."""
+    medians: dict[str, list[float]] = {name: [] for name in servers}
+    for _ in range(ROUND_COUNT):
+        samples: dict[str, list[float]] = {name: [] for name in servers}
+        for _ in range(turn_count):
+            for name in random.sample(list(servers), len(servers)):
+                samples[name].append(measure(servers[name]))
+        for name, values in samples.items():
+            medians[name].append(statistics.median(values))
+    return medians
+
+
+def show(title: str, medians: dict[str, list[float]], units: list[float]) -> None:
+    print(title)
+    for name, values in medians.items():
+        ratios = sorted(value / unit for value, unit in zip(values, units, strict=True))
+        spread = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
+        print(f"  {name:14} {spread:24} {statistics.median(values) * 1e3:8.1f} ms")
+
+
+def pages(round_trip_s: float, turn_count: int) -> None:
+    """Pages that read or write, beside php-memcached on one memcached at the same distance."""
+    with started(functools.partial(Deployment, round_trip_s=round_trip_s)) as site:
+        port = free_ports(1)[0]
+        argv = [sys.executable, FORWARDER, port, site.memcached(), round_trip_s]
+        link = Process("link", argv, site.directory)
+        site.running.callback(link.kill)
+        launch(link, port)
+        for each in [link, *site.nodes.links]:
+            # Otherwise a busy machine would lengthen the delay. This needs root.
+            os.sched_setscheduler(each.child.pid, os.SCHED_FIFO, os.sched_param(50))
+        servers = handlers(site) | {"php-memcached": serve(site, "memcached", port)}
+        users = {server: Browser() for server in servers.values()}
+
+        def spend(server: Server, query: str) -> float:
+            time.sleep(random.uniform(3, 6) * round_trip_s)
+            # The forwarder does not delay the handshake, which php-memcached needs for each page.
+            handshake_s = round_trip_s if server.store == "memcached" else 0
+            return view(users[server], server, query)[1] + handshake_s
+
+        for server in servers.values():
+            spend(server, "0")
+        for kind, query in (("reads", "0&read"), ("writes", "0")):
+            medians = take_turns(servers, turn_count, functools.partial(spend, query=query))
+            title = f"A page that {kind}, at {round_trip_s * 1e3:g} ms RTT"
+            show(f"{title}, in round trips", medians, [round_trip_s] * ROUND_COUNT)
+            show(f"{title}, relative to php-memcached", medians, medians["php-memcached"])
+
+
+def parallel() -> None:
+    """All requests of one user arrive at once, and each works while it has the lock."""
+    with started(Loopback) as site, concurrent.futures.ThreadPoolExecutor(TAB_COUNT) as pool:
+        servers = handlers(site) | {"files": serve(site, "files", 0)}
+
+        def burst(server: Server) -> float:
+            user = Browser()
+            view(user, server, "0")
+            began = time.monotonic()
+            tabs = pool.map(lambda _: view(user, server, str(TAB_WORK_US)), range(TAB_COUNT))
+            same(sorted(count for count, _ in tabs), list(range(2, TAB_COUNT + 2)))
+            return time.monotonic() - began
+
+        medians = take_turns(servers, 5, burst)
+        show(f"{TAB_COUNT} parallel requests, relative to files", medians, medians["files"])
+
+
+def reload() -> None:
+    """PHP-FPM reloads during a page, whose browser then sends a request to each of five workers."""
+    with started(Deployment) as site:
+        servers = {
+            "last release": site.server("php", commit=last_release(), worker_count=5),
+            "this build": site.server("php", worker_count=5),
+        }
+
+        def wait(server: Server) -> float:
+            user, other = Shopper(server), Shopper(server)
+            slow = user.slow("wait")
+            server.reload()
+            tabs = [user.open_tab(server.port, "/") for _ in range(5)]
+            # The other user comes when these requests have reached the workers.
+            time.sleep(0.05)
+            began = time.monotonic()
+            other.do()
+            waited_s = time.monotonic() - began
+            concurrent.futures.wait(tabs)
+            slow.finish()
+            return waited_s
+
+        title = "Another user's wait after a reload, in seconds"
+        show(title, take_turns(servers, 1, wait), [1.0] * ROUND_COUNT)
+
+
+PARTS: dict[str, Callable[[], None]] = {
+    "far": functools.partial(pages, 0.02, 15),
+    "near": functools.partial(pages, 0.001, 150),
+    "parallel": parallel,
+    "reload": reload,
+}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
+    names = parser.parse_args().parts or list(PARTS)
+    if unknown := set(names) - set(PARTS):
+        parser.error(f"there is no part {min(unknown)!r}")
+    for name in names:
+        PARTS[name]()
+
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+main()
