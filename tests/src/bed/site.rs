@@ -20,6 +20,8 @@ pub struct Site {
     pub kept_backups: Option<usize>,
     /// The number of machines after n3, which are installed but run no node.
     pub spare_machines: usize,
+    /// Whether the disks need room for the files from before a recovery, beside a long log.
+    pub keeps_old_replicas: bool,
     /// Whether the nodes are an autoscaling group: diskless, and known as [`Self::GROUP_NAME`].
     pub is_group: bool,
     /// Further options of each node.
@@ -28,8 +30,14 @@ pub struct Site {
 
 impl Site {
     /// README's deployment with a small cache.
-    pub const SMALL: Self =
-        Self { memory_mib: 8, kept_backups: None, spare_machines: 0, is_group: false, server: "" };
+    pub const SMALL: Self = Self {
+        memory_mib: 8,
+        kept_backups: None,
+        spare_machines: 0,
+        keeps_old_replicas: false,
+        is_group: false,
+        server: "",
+    };
     /// The number of application hosts.
     pub const APPLICATIONS: usize = 2;
     /// A name with the addresses of n1, n2 and n3.
@@ -43,8 +51,11 @@ impl Site {
         let page = Manual::read("docs/planning.md")?;
         page.check_says("four times `-m`, plus 128 MiB")?;
         page.check_says("(`--keep` + 1) × `-m`")?;
+        page.check_says("at least 1 GiB")?;
+        // One replica needs less than the manual's minimum, which has room for a second.
+        let least = if self.keeps_old_replicas { 1024 } else { 256 };
         let backups = self.kept_backups.map_or(0, |keep| (keep + 1) * self.memory_mib);
-        Ok((4 * self.memory_mib + 128).max(256) + backups)
+        Ok((4 * self.memory_mib + 128).max(least) + backups)
     }
 
     fn node_command(&self, name: &str) -> Result<String> {

@@ -55,7 +55,8 @@ const STEPS_OF_DISKS: [Step; 4] = [
 #[test]
 #[ignore = "run by tests/run"]
 fn with_disks() -> Result<()> {
-    play(Site { spare_machines: 2, ..Site::SMALL }, [&STEPS[..], &STEPS_OF_DISKS].concat())
+    let site = Site { spare_machines: 2, keeps_old_replicas: true, ..Site::SMALL };
+    play(site, [&STEPS[..], &STEPS_OF_DISKS].concat())
 }
 
 #[test]
