@@ -114,6 +114,9 @@ fn an_upgrade_keeps_the_reserve_until_the_protection_begins() -> Result<()> {
         fleet.start_version(&binary()?, node, &options(node))?;
         fleet.wait_members(&fleet.all(), PATIENCE)?;
     }
+    // Before the upgrade is finished, an unknown key counts as a session only if its last use was a
+    // write, and the last release may have reported a read after the write that followed it.
+    client.store_sessions(&keys("u", 400), LEN)?;
     wait_for("the advice", PATIENCE, || fleet.run_status(0)?.check(0, "member finish-upgrade"))?;
     fleet.run_status(0)?.check(0, "session keys")?;
     fleet.member(0, "finish-upgrade")?.check(0, "")?;
