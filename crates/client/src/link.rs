@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use engine::{Command, Holder, Outcome, STATE_VERSION, Unavailable};
+use engine::{Command, Holder, Outcome, Unavailable};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
@@ -113,10 +113,8 @@ impl Link {
         let _ = self.events.send(event);
     }
 
-    /// Whether `view` has the cluster's state version, which an operator may raise at any time.
     pub(crate) fn knows_version(&self, view: &ClusterView) -> bool {
-        let is_recent = |at: Instant| at.elapsed() < self.channels.timing.call();
-        STATE_VERSION <= view.state_version || view.heard_at.is_some_and(is_recent)
+        view.has_current_version(self.channels.timing.call())
     }
 
     /// Waits for [`Link::knows_version`], for one budget at most.

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use engine::{EngineStats, Evictions, Holder, HolderId, Part, Reserves, Share};
+use engine::{
+    EngineStats, Evictions, Holder, HolderId, Part, Reserves, STATE_VERSION,
+    STATE_VERSION_OF_EDITS, Share,
+};
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::leader::Leader;
@@ -47,6 +51,14 @@ pub(crate) struct ClusterView {
 }
 
 impl ClusterView {
+    /// Whether the state version is the cluster's, which an operator may raise at any time. One
+    /// without edits never is, because a new cluster raises it by itself just before it serves.
+    pub(crate) fn has_current_version(&self, recent: Duration) -> bool {
+        let is_recent = self.heard_at.is_some_and(|at| at.elapsed() < recent);
+        STATE_VERSION <= self.state_version
+            || is_recent && STATE_VERSION_OF_EDITS <= self.state_version
+    }
+
     pub(super) fn contact_of(&self, member: &Member) -> Contact {
         match self.aliases.get(&member.name) {
             Some(alias) => (alias.clone(), None),
@@ -132,4 +144,21 @@ pub(super) fn stats_of(reply: &pb::StatusReply) -> EngineStats {
 pub fn part_from(part: &pb::Part) -> Option<Part> {
     let (number, count) = (part.number.try_into().ok()?, part.count.try_into().ok()?);
     Some(Part { whole: part.whole, number, count })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_of_a_cluster_that_forms_is_no_reason_to_refuse_a_command() {
+        let (first, older) = (engine::STATE_VERSION_FIRST, STATE_VERSION - 1);
+        let heard = Some(Instant::now());
+        let cases = [(first, heard), (older, heard), (older, None), (STATE_VERSION, None)];
+        let is_current = cases.map(|(state_version, heard_at)| {
+            ClusterView { state_version, heard_at, ..Default::default() }
+                .has_current_version(Duration::MAX)
+        });
+        assert_eq!(is_current, [false, true, false, true]);
+    }
 }

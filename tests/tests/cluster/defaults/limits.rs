@@ -20,7 +20,8 @@ fn an_agent_takes_the_items_that_its_nodes_take() -> Result<()> {
     client.set("sess:a", 0, 0, &large)?;
     ensure!(client.get("sess:a")?.is_some_and(|item| item.value == large));
     redis.send(&RespClient::encode(&[&b"HSET"[..], b"sess:b", b"field", &large]))?;
-    ensure!(redis.reply()? == RespValue::Integer(1));
+    let reply = redis.reply()?;
+    ensure!(reply == RespValue::Integer(1), "{reply:?}");
     ensure!(client.set("sess:c", 0, 0, &vec![b'v'; 5_000_000]).is_err());
     fleet.finish()
 }
