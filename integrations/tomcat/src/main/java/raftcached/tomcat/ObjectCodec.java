@@ -23,6 +23,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import org.apache.catalina.util.CustomObjectInputStream;
 import org.apache.juli.logging.Log;
@@ -62,17 +63,15 @@ final class ObjectCodec {
     }
 
     static long digest(byte[] bytes) {
-        try {
-            return ByteBuffer.wrap(MessageDigest.getInstance("SHA-256").digest(bytes)).getLong();
-        } catch (NoSuchAlgorithmException error) {
-            throw new AssertionError("every Java platform has SHA-256", error);
-        }
+        DigestStream stream = new DigestStream();
+        stream.write(bytes, 0, bytes.length);
+        return stream.digest();
     }
 
     /** Returns the digest of a part, or null if the part is not serializable. */
     Long digest(String name, Object value, Outline outline) {
         try {
-            return digest(serialize(outline, value));
+            return serialize(DigestStream::new, outline, value).digest();
         } catch (NotSerializableException error) {
             if (warned.size() < WARNINGS_MAX && warned.add(String.valueOf(error.getMessage()))) {
                 log.warn("session attribute \"" + name.trim() + "\" stays on this Tomcat, because "
@@ -93,7 +92,7 @@ final class ObjectCodec {
                 parts, name -> !Parts.isAttribute(name) && !name.equals(Parts.TIMEOUT), null);
         if (isForMsm && parts.containsKey(Parts.PRINCIPAL)) {
             stored.authType = (String) parts.get(Parts.AUTH_TYPE);
-            stored.principal = serialize(null, parts.get(Parts.PRINCIPAL));
+            stored.principal = toBytes(null, parts.get(Parts.PRINCIPAL));
         }
     }
 
@@ -140,20 +139,25 @@ final class ObjectCodec {
             }
         });
         objects.add(0, objects.size() / 2);
-        return serialize(outline, objects.toArray());
+        return toBytes(outline, objects.toArray());
+    }
+
+    private static byte[] toBytes(Outline outline, Object... objects) throws IOException {
+        return serialize(ByteArrayOutputStream::new, outline, objects).toByteArray();
     }
 
     /** Tries again while another page changes a collection, because pages hold no lock. */
-    private static byte[] serialize(Outline outline, Object... objects) throws IOException {
+    private static <T extends OutputStream> T serialize(Supplier<T> streams, Outline outline,
+            Object... objects) throws IOException {
         long began = System.nanoTime();
         while (true) {
-            ByteArrayOutputStream stream = new ByteArrayOutputStream();
+            T stream = streams.get();
             try (ObjectOutputStream out = new PartStream(stream, outline)) {
                 for (Object object : objects) {
                     out.writeObject(object);
                 }
                 out.flush();
-                return stream.toByteArray();
+                return stream;
             } catch (ConcurrentModificationException | IndexOutOfBoundsException error) {
                 if (NANOSECONDS.toMillis(System.nanoTime() - began) > RETRY_MS) {
                     throw new IOException(error);
@@ -162,6 +166,33 @@ final class ObjectCodec {
             } catch (RuntimeException | LinkageError | StackOverflowError error) {
                 throw new IOException(error);
             }
+        }
+    }
+
+    /** Hashes bytes without keeping them. */
+    private static final class DigestStream extends OutputStream {
+        private final MessageDigest sha;
+
+        DigestStream() {
+            try {
+                sha = MessageDigest.getInstance("SHA-256");
+            } catch (NoSuchAlgorithmException error) {
+                throw new AssertionError("every Java platform has SHA-256", error);
+            }
+        }
+
+        @Override
+        public void write(int next) {
+            sha.update((byte) next);
+        }
+
+        @Override
+        public void write(byte[] bytes, int start, int length) {
+            sha.update(bytes, start, length);
+        }
+
+        long digest() {
+            return ByteBuffer.wrap(sha.digest()).getLong();
         }
     }
 

@@ -3,6 +3,7 @@ package raftcached.tomcat;
 import java.io.IOException;
 import java.security.SecureRandom;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
@@ -20,7 +21,8 @@ final class Snapshot {
     final long ttl;
     final byte[] value;
     final String casUnique;
-    private final Outline attributes = new Outline();
+    private final byte[] attributes;
+    private final Outline outline = new Outline();
 
     private Snapshot(String id, ClusterSession session, Map<String, Changes.Part> parts) {
         this.id = id;
@@ -41,11 +43,12 @@ final class Snapshot {
         }
         ttl = session.ttl(values);
         try {
-            manager.codec().encode(values, manager.getMsmCompatible(), stored, attributes);
+            manager.codec().encode(values, manager.getMsmCompatible(), stored, outline);
             value = stored.encode();
         } catch (IOException error) {
             throw new StoreException("cannot serialize the session", error);
         }
+        attributes = stored.attributes;
         timeout = stored.timeout;
         casUnique = stored.casUnique();
     }
@@ -54,17 +57,20 @@ final class Snapshot {
      * Serializes a session that other pages may be changing. A {@code HashMap} then gives a torn
      * stream without an exception, so parts that never hold still must prove to be decodable.
      *
-     * <p>A page that is alone compares outlines instead of taking the digests again. That still
-     * finds a collection torn by a thread that has kept a reference to it.
+     * <p>The stream is intact if it has the outline of the digests, or else if a second one equals
+     * it. Beside another page the digests are taken again, because that page could undo a change
+     * that only the stream has seen, and would then find nothing to save.
      */
     static Snapshot take(String id, ClusterSession session, Changes changes,
             Map<String, Changes.Part> scanned) {
         for (int attempt = 1;; attempt++) {
             Snapshot snapshot = new Snapshot(
                     id, session, changes.complete(attempt == 1 ? scanned : Collections.emptyMap()));
-            boolean isIntact = session.usage().isAlone() && snapshot.hasOutlineOfDigests();
-            if (changes.areUnchanged(
-                    snapshot.parts, name -> !(isIntact && Parts.isAttribute(name)))) {
+            boolean isIntact = snapshot.hasOutlineOfDigests() || Arrays.equals(
+                    snapshot.attributes, new Snapshot(id, session, snapshot.parts).attributes);
+            boolean isAlone = session.usage().isAlone();
+            if (isIntact && changes.areUnchanged(
+                    snapshot.parts, name -> !isAlone || !Parts.isAttribute(name))) {
                 return snapshot;
             }
             try {
@@ -102,6 +108,6 @@ final class Snapshot {
         }
         rest.addObject(count);
         outlines.add(rest);
-        return attributes.isUnionOf(outlines);
+        return outline.isUnionOf(outlines);
     }
 }

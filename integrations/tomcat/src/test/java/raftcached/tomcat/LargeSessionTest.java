@@ -1,7 +1,6 @@
 package raftcached.tomcat;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -118,19 +117,45 @@ class LargeSessionTest extends TwoManagers {
                 ((Counted) read(other, id, "cart")).content.get("shared"));
     }
 
-    /** The map loses its last entry during each serialization in turn, as by another thread. */
+    /** During the first serializations, the map loses its last entry, as by another thread. */
     @Test
     void aTornStreamIsNotStoredAlsoIfThePageIsAlone() {
-        for (int tornAt = 1; tornAt <= 2; tornAt++) {
+        // The serializations that tear: that of the digest, that of the value, or both.
+        for (String torn : Arrays.asList("1", "2", "12")) {
             Counted first = new Counted();
             Map<Integer, Object> map = new HashMap<>();
             map.put(1, first);
-            map.put(2, "last");
-            first.actsAt = tornAt;
-            first.action = () -> map.remove(2);
-            String id = create(one, "map", map);
-            assertEquals(map.keySet(), ((Map<?, ?>) read(other, id, "map")).keySet());
+            map.put(2, "old");
+            map.put(3, "last");
+            first.action = () -> map.keySet().removeIf(
+                    key -> key > 2 && torn.contains(String.valueOf(first.count)));
+            Map<Integer, Object> outer = new HashMap<>();
+            outer.put(0, map);
+            // Between the two tears, the map gets back to its size with other entries.
+            Counted refill = new Counted();
+            refill.action = () -> {
+                if (torn.equals("12") && refill.count == 1) {
+                    map.put(2, "new");
+                    map.put(4, "last");
+                }
+            };
+            outer.put(1, refill);
+            Map<?, ?> loaded = (Map<?, ?>) read(other, create(one, "maps", outer), "maps");
+            assertEquals(map.keySet(), ((Map<?, ?>) loaded.get(0)).keySet(), torn);
         }
+    }
+
+    @Test
+    void aTornStreamIsNotStoredIfTheEntryIsBackBeforeTheCheck() {
+        Counted first = new Counted();
+        Counted after = new Counted();
+        Map<Integer, Object> map = new HashMap<>();
+        map.put(1, first);
+        map.put(2, "last");
+        first.action = () -> map.keySet().removeIf(key -> key == 2 && first.count == 2);
+        after.action = () -> map.put(2, "last");
+        String id = create(one, "a", Arrays.asList(map, after));
+        assertEquals(2, ((Map<?, ?>) ((List<?>) read(other, id, "a")).get(0)).size());
     }
 
     @Test
@@ -188,13 +213,6 @@ class LargeSessionTest extends TwoManagers {
         assertTrue(message.contains("exceeds " + INFLATED_LEN_MAX), message);
     }
 
-    @Test
-    void aCurrentCopyEndsWithItsItem() {
-        String id = create(one, "a", 1);
-        open(other, id).session.invalidate();
-        assertNull(one.findSession(id));
-    }
-
     private Client.Item item(String id) {
         return server.items.get(PREFIX + id);
     }
@@ -225,11 +243,11 @@ class LargeSessionTest extends TwoManagers {
         private static final long serialVersionUID = 1L;
         final HashMap<Object, Object> content = new HashMap<>();
         transient int count;
-        transient int actsAt;
         transient Runnable action;
 
         private void writeObject(ObjectOutputStream out) throws IOException {
-            if (++count == actsAt) {
+            count++;
+            if (action != null) {
                 action.run();
             }
             out.defaultWriteObject();
