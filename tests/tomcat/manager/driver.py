@@ -1,7 +1,7 @@
 """Runs suites on two real Tomcats. Start it with run.sh.
 
 By default, all suites run except the benchmarks `speed` and `cpu`, and the rivals: `standard`,
-`msm`, `redisson` and `redisson-memory`. With QUICK=1, `contract` runs on Tomcat 10.
+`msm`, `redisson` and `redisson-memory`. With QUICK=1, `contract` and `large` run on Tomcat 10.
 """
 
 import argparse
@@ -136,7 +136,7 @@ def main() -> int:
         parser.error(f"there is no suite {unknown.pop()}: choose from {', '.join(SUITES)}")
     is_quick = bool(os.environ.get("QUICK"))
     report = cluster.Report()
-    for name in arguments.suites or (["contract"] if is_quick else TESTS):
+    for name in arguments.suites or (["contract", "large"] if is_quick else TESTS):
         suite = SUITES[name]
         if suite.needs == "release" and not has_last_release():
             if not arguments.needs:
