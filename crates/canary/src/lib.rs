@@ -122,6 +122,12 @@ pub enum Canary {
     HandshakesWasted,
     /// A node looks up a logged read when its outcome arrives, after the writes behind it.
     ReadOvertaken,
+    /// The close of a connection deletes its lock, even if another client has it by then.
+    ReleasedWithoutToken,
+    /// A lock is released while the writes of its closed connection are in flight.
+    ReleasedBeforeSave,
+    /// An endpoint that closes a connection, as at a drain, releases the lock of its page.
+    ReleasedAtDrain,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -154,7 +160,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 54] = [
+    pub const OF_ONE_CLUSTER: [Self; 57] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -209,6 +215,9 @@ impl Canary {
         Self::BulkWritersUnpaced,
         Self::HandshakesWasted,
         Self::ReadOvertaken,
+        Self::ReleasedWithoutToken,
+        Self::ReleasedBeforeSave,
+        Self::ReleasedAtDrain,
     ];
 
     /// Whether the calling thread has this bug.

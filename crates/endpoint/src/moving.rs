@@ -220,7 +220,7 @@ impl Migration {
             let locked = take_lock(agent, lock).await?;
             // Under the lock, a miss means that no move has begun, or that the old copies are gone.
             let copied = match look(agent, key, false).await {
-                Lookup::Hit(..) | Lookup::Inspected(_) => Ok(true),
+                Lookup::Head(_) | Lookup::Hit(..) | Lookup::Inspected(_) => Ok(true),
                 Lookup::Unknown(error) => Err(error),
                 Lookup::Miss(_) if locked.is_some() => self.copy(agent, key, asked_at).await,
                 Lookup::Miss(_) if WAIT_MAX < began.elapsed() => Err(Unavailable::Timeout),

@@ -109,7 +109,9 @@ pub use ids::{LogIndex, LogPosition, Origin};
 pub use item::{Item, Marks};
 pub use key_map::{ALL_PPM, Holder, HolderId, KeyMap, LANES, MapVersion, MoveLimits};
 pub use listing::{Lanes, Listed, Listing, Page, Scope};
-pub use lookup::{Inspection, Lookup, Missing, Usage, Wanted, decode_lookups, encode_lookup};
+pub use lookup::{
+    Head, Inspection, Lookup, Missing, Omit, Usage, Wanted, decode_lookups, encode_lookup,
+};
 pub use map_command::{ItemCopy, JoinAs, MapCommand};
 pub use operation::{
     Answer, Arithmetic, CasUnique, Database, Delete, Direction, ExpireIf, Expiry, Initial,

@@ -26,7 +26,7 @@ impl Reader {
     pub fn get(&self, key: &[u8], at: UnixMillis) -> Option<Item> {
         match self.look(key, at, true) {
             Lookup::Hit(item, _) => Some(item),
-            Lookup::Inspected(_) | Lookup::Miss(_) | Lookup::Unknown(_) => None,
+            Lookup::Head(_) | Lookup::Inspected(_) | Lookup::Miss(_) | Lookup::Unknown(_) => None,
         }
     }
 

@@ -23,6 +23,7 @@ use crate::session::{Need, Session, WaitResult};
 use crate::stall::Stall;
 use crate::state::{IoThreadState, ServerState};
 
+mod holding;
 mod input;
 mod jam;
 mod stream;
@@ -57,10 +58,22 @@ pub(crate) async fn serve<B: Backend>(
     let backend = Arc::new(backend);
     let mut connection =
         Connection::new(stream, Arc::clone(&backend), &shared, roused, context, entry);
+    let end = run(&mut connection, &backend).await;
+    if connection.session.has_holds() {
+        Box::pin(connection.end_holds(&end, &backend)).await;
+    }
+    end
+}
+
+/// Executes requests, and waits for what they need, until the connection ends.
+async fn run<B: Backend>(connection: &mut Connection<'_, '_, B>, backend: &B) -> io::Result<End> {
     connection.wait(Need::Input).await?;
     if connection.input.filled().starts_with(TLS_HANDSHAKE) {
         // The client could not read a reply.
-        shared.audit.refused(connection.entry.address(), "TLS on a port without TLS: see -Z");
+        connection
+            .shared
+            .audit
+            .refused(connection.entry.address(), "TLS on a port without TLS: see -Z");
         connection.context.counters.refused_logins.add(1);
         return linger(connection.stream).await.map(|()| End::Closed);
     }
@@ -104,7 +117,7 @@ pub(crate) async fn serve<B: Backend>(
                 connection.wait(Need::Flush).await?;
                 // The request may have been dropped meanwhile.
                 if connection.input.len() != 0 {
-                    connection.wait_for_backend(need, &backend).await;
+                    connection.wait_for_backend(need, backend).await;
                 }
             }
             Need::Watch => connection.watch().await?,
@@ -147,6 +160,8 @@ struct Connection<'a, 's, B: Backend> {
     closing: Closing,
     /// Whether the connection is to go on in another process instead of closing.
     hands_over: bool,
+    /// Whether the system probes the client's host, as it does from the first held lock on.
+    watches_host: bool,
     /// Watches for the client's silence, with `idle_timeout`.
     idle: Option<Idle>,
     /// Set while the connection holds much memory or waits for some.
@@ -207,6 +222,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         context: IoThreadState,
         entry: Arc<SocketRecord>,
     ) -> Self {
+        let mut session = Session::new(backend, context.clone(), Arc::clone(&entry));
+        session.may_hold = stream.is_connection();
         Self {
             shared,
             roused,
@@ -214,7 +231,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             stepped_at_ms: 0,
             pause_count: 0,
             stream,
-            session: Session::new(backend, context.clone(), Arc::clone(&entry)),
+            session,
+            watches_host: false,
             input: InputBuffer::default(),
             input_ended: false,
             closing: Closing::NotYet,
@@ -349,6 +367,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
                 // An error of the socket shows again after this wait.
                 let _ = self.poll(cx, Need::Flush);
             }
+            self.poll_holds(cx);
             self.read_ahead(cx);
             ready!(limit.as_mut().map_or(Poll::Pending, |limit| limit.as_mut().poll(cx)));
             Poll::Ready(Err(Unavailable::Timeout))
@@ -512,6 +531,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         }
         let (owed, input_len) = (self.session.owed_count(), self.input.len());
         let answered = self.session.poll_answers(cx, &mut self.input);
+        self.poll_holds(cx);
         if self.input.len() != input_len {
             // A broken chain has put its requests back.
             self.turn_owed = None;
@@ -614,6 +634,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             && read.is_pending()
             && flushed
             && !self.session.owes_answers()
+            && !self.session.has_holds()
         {
             let heard_at_ms = self.entry.asked_at_ms().max(self.read_at_ms);
             ready!(idle.poll(cx, heard_at_ms));

@@ -65,6 +65,7 @@ mod deadline;
 pub mod fuzzing;
 mod handover;
 mod handshake;
+mod holds;
 mod idle;
 mod io_thread;
 mod listener;

@@ -12,6 +12,7 @@ use protocol::{ProtocolError, ReplyTo, RespError, RespName};
 
 use crate::budget::ValueCharge;
 use crate::counters::Counters;
+use crate::holds::{HoldChange, Holds};
 use crate::output::{COPY_LEN_MAX, NO_ROOM, OUTPUT_LEN_MAX, Output};
 use crate::state::ServerState;
 use crate::watch::WatchedStore;
@@ -39,6 +40,8 @@ pub(crate) struct Pending<P> {
     pub(crate) step: Option<Result<Outcome, Unavailable>>,
     /// The edits that have failed, until the session takes them with `failure`.
     pub(crate) failed_edits: Vec<(RespName, Unavailable)>,
+    /// The locks that the outcomes so far have left to this connection.
+    pub(crate) holds: Holds,
 }
 
 /// The reason why a request has no result.
@@ -82,6 +85,8 @@ pub(crate) enum PendingReply {
     Step,
     /// Show the command to clients that use `watch`, before it is answered.
     WatchedWrite(Box<WatchedWrite>, Box<Self>),
+    /// Begin or end a hold, before the command is answered.
+    Holding(HoldChange, Box<Self>),
     /// Send the outcome as the reply to a meta command.
     Meta(meta::PendingMetaReply),
     /// The new value was refused and the old item is deleted now: send the reason of the refusal.
@@ -113,6 +118,14 @@ impl PendingReply {
             ReplyTo::Binary(_) | ReplyTo::Resp(_) | ReplyTo::Text(_) => {
                 Self::Tell { reply_to, kind }
             }
+        }
+    }
+
+    /// Wraps the reply, so that the outcome causes `change` first.
+    pub(crate) fn holding(self, change: Option<HoldChange>) -> Self {
+        match change {
+            None => self,
+            Some(change) => Self::Holding(change, Box::new(self)),
         }
     }
 
@@ -183,6 +196,7 @@ impl<P> Default for Pending<P> {
             deletions: Deletions::default(),
             step: None,
             failed_edits: Vec::new(),
+            holds: Holds::default(),
         }
     }
 }
@@ -294,6 +308,10 @@ where
                 if let Ok(outcome) = &result {
                     watched.shared.watchers.stored(&watched.store, outcome);
                 }
+                self.answer(*answer, result, output, counters);
+            }
+            (PendingReply::Holding(change, answer), result) => {
+                self.holds.note(change, &result);
                 self.answer(*answer, result, output, counters);
             }
             (PendingReply::Tell { reply_to, kind: Kind::Flush }, Ok(outcome))

@@ -6,8 +6,8 @@ use std::task::Context;
 use std::time::Instant;
 
 use engine::{
-    Arithmetic, Backend, Command, Database, Delete, Ending, Expiry, Full, Item, KEY_LEN_MAX,
-    Listing, Lookup, Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
+    Arithmetic, Backend, Command, Database, Delete, Ending, Expiry, Full, Head, Item, KEY_LEN_MAX,
+    Listing, Lookup, Missing, Omit, Outcome, Page, Unavailable, UnixMillis, Usage,
 };
 use protocol::{
     Admin, Keys, Limits, Parsed, Parser, ProtocolError, Refusal, ReplyTo, Request, RespError,
@@ -33,6 +33,7 @@ mod audit;
 mod auth;
 mod dump;
 mod ended;
+mod holding;
 mod item_limit;
 mod keys;
 pub(crate) mod log;
@@ -66,6 +67,8 @@ pub(crate) struct Session<B: Backend> {
     pub(crate) standstills: u64,
     /// Whether the client hung up while the process was paused.
     pub(crate) has_given_up: bool,
+    /// Whether the client has a connection, with which a lock can end. A datagram has none.
+    pub(crate) may_hold: bool,
     logging: logged::Logging,
     /// The result of the last wait, until the request that waited uses it.
     passed: Option<WaitResult>,
@@ -231,6 +234,7 @@ impl<B: Backend> Session<B> {
             marks: marks::InputMarks::default(),
             standstills: 0,
             has_given_up: false,
+            may_hold: false,
             logging: logged::Logging::default(),
             passed: None,
             wanted_count: 0,
@@ -554,12 +558,13 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    fn write(&mut self, command: Command<'_>, reply_to: ReplyTo) -> Result<(), Need> {
+    fn write(&mut self, mut command: Command<'_>, mut reply_to: ReplyTo) -> Result<(), Need> {
+        let change = self.hold_change(&mut command, &mut reply_to);
         let (command, swaps) =
             if self.output.hides_cas() { lower::without_cas(command) } else { (command, false) };
         let kind = if swaps { Kind::Swap } else { Kind::of(&command) };
         let key = command.key();
-        let answer = || PendingReply::of(reply_to, key, kind);
+        let answer = || PendingReply::of(reply_to, key, kind).holding(change);
         if needs_existing_item(&command) && self.is_missing(key) {
             let (output, counters) = (&mut self.output, &self.context.counters);
             self.pending.answer(answer(), Ok(Outcome::NotFound), output, counters);
@@ -688,11 +693,25 @@ impl<B: Backend> Session<B> {
         at: UnixMillis,
         is_use: bool,
     ) -> Result<Result<(Item, Usage), Missing>, Halt> {
+        let found = self.find_head(key, at, is_use, Omit::Never)?;
+        Ok(found.map(|head| (head.item, head.usage)))
+    }
+
+    /// As [`Session::find`], but the item may lack its value if `omit` covers it.
+    #[inline]
+    fn find_head(
+        &self,
+        key: &[u8],
+        at: UnixMillis,
+        is_use: bool,
+        omit: Omit,
+    ) -> Result<Result<Head, Missing>, Halt> {
         match self.look(key, at, is_use) {
-            Some(Lookup::Hit(item, usage)) => Ok(Ok((item, usage))),
+            Some(Lookup::Hit(item, usage)) => Ok(Ok(Head::of(item, usage))),
+            Some(Lookup::Head(head)) if omit.covers(&head.item) => Ok(Ok(*head)),
             Some(Lookup::Miss(why)) => Ok(Err(why)),
             Some(Lookup::Unknown(error)) => Err(Halt::Unavailable(error)),
-            Some(Lookup::Inspected(_)) | None => Err(Halt::Need(Need::Barrier)),
+            Some(Lookup::Head(_) | Lookup::Inspected(_)) | None => Err(Halt::Need(Need::Barrier)),
         }
     }
 

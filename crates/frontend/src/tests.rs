@@ -6,6 +6,7 @@ mod budget;
 mod dates;
 mod deadline;
 mod handover;
+mod holds;
 mod idle;
 mod logged;
 mod meta;

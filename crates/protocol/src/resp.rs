@@ -36,7 +36,7 @@ use crate::{
 pub enum RespRequest<'a> {
     /// `DEL` and `UNLINK` of several keys.
     DeleteAll(Arguments<'a>),
-    /// `DELIFEQ`, `DELEX IFEQ` and the unlock scripts.
+    /// `DELIFEQ` and `DELEX IFEQ`.
     DeleteIfEqual {
         /// The item's key.
         key: &'a [u8],

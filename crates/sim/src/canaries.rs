@@ -44,6 +44,9 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::StrangerFollowed | Canary::StrangerInvited => is(Drill::ReusedAddress),
         Canary::HandshakesWasted => is(Drill::Storm),
         Canary::ReadOvertaken => setup.has_mixed_pipelines() && asks_nodes,
+        Canary::ReleasedWithoutToken | Canary::ReleasedBeforeSave | Canary::ReleasedAtDrain => {
+            setup.has_lockers()
+        }
         Canary::FoundersHurry => is(Drill::NamedNodes),
         Canary::AnyDiskSucceeds => is(Drill::LongSyncs),
         Canary::BulkWritersUnpaced => is(Drill::BulkWriter),

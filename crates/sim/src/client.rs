@@ -2,6 +2,7 @@
 
 mod codec;
 mod connection;
+mod locks;
 mod mixed;
 mod probe;
 mod redis;
@@ -13,6 +14,7 @@ use oracle::{Input, Operation, Output};
 
 use self::codec::{EVERY_KEY, Reply, Request};
 use self::connection::{Connection, EndpointRun, Sent, send_and_close};
+pub(crate) use self::locks::Lockers;
 pub(crate) use self::probe::Probe;
 use self::workload::Workload;
 use crate::cluster::{Cluster, Port, TICK_US};

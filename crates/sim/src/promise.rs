@@ -17,4 +17,6 @@ pub enum Promise {
     AllVoters,
     /// A healthy cluster says OK.
     AllClear,
+    /// Pages with a held lock exclude each other, and the lock of a killed page passes on.
+    Locks,
 }

@@ -158,12 +158,33 @@ impl Run {
             run.sites.iter().find_map(missing).or_else(moving)
         })?;
         self.check_all_clear()?;
+        self.check_locks()?;
         self.step_until(false, |run| {
             let mut clients = run.sites.iter().flat_map(|site| &site.clients);
             clients.any(Client::is_waiting).then(|| "a request is never answered".to_owned())
         })?;
         self.read_all()?;
         self.step_until(false, |run| run.sites.iter().find_map(difference))
+    }
+
+    /// Checks that the lock of a killed page passes on, and lets the last pages end.
+    fn check_locks(&mut self) -> Result<(), String> {
+        // A long page may have begun last, and a lock may have been left to it.
+        let give_up = self.now_us + 2 * self.heal_us();
+        loop {
+            let (now_us, site) = (self.now_us, self.site());
+            let Some(lockers) = &mut site.lockers else { return Ok(()) };
+            let asks = site.is_in_use && !lockers.has_passed_on(now_us);
+            if !asks && lockers.is_idle() {
+                let is_tested = site.is_in_use;
+                self.tested.extend(is_tested.then_some(Promise::Locks));
+                return Ok(());
+            }
+            if give_up < now_us {
+                return Err(self.breach(Promise::Locks, "no page gets the lock"));
+            }
+            self.step(asks)?;
+        }
     }
 
     /// Ends all faults of the clusters from this number on, and of the links between clusters.

@@ -150,6 +150,9 @@ pub struct Setup {
     /// Whether pipelines often have reads of one key between their writes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mixes: bool,
+    /// Whether pages take held locks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub locks: bool,
     /// The bandwidth of each host in Mbit/s, in each direction; 0 for no limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mbit: usize,
@@ -356,6 +359,11 @@ impl Setup {
     /// Whether clients send pipelines whose order across keys is checked.
     pub fn has_mixed_pipelines(&self) -> bool {
         self.mixes && self.takes_further_keys()
+    }
+
+    /// Whether `locks` applies.
+    pub fn has_lockers(&self) -> bool {
+        self.locks && self.takes_further_keys()
     }
 
     /// The oracle is not told when keys beside the usual ones are flushed or evicted.
@@ -666,6 +674,7 @@ impl Setup {
             moves: None,
             pipelines: !Draw::new(seed, 0x7069).once_in(4),
             mixes: true,
+            locks: true,
             mbit: Draw::new(seed, 0x6d62).pick(&[100, 1000, 10_000]).unwrap_or(0),
             quiet_ms: draw_quiet_ms(seed),
             // With slow disks, nodes that join one by one would not be done by the first fault.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use oracle::{Input, Operation};
 use replication::View;
 
-use crate::client::{self, Asking, Client};
+use crate::client::{self, Asking, Client, Lockers};
 use crate::cluster::Cluster;
 use crate::drawn::Drawn;
 use crate::faults::Faults;
@@ -32,6 +32,8 @@ pub(crate) struct Site {
     pub(crate) cluster: Cluster,
     pub(crate) faults: Faults,
     pub(crate) clients: Vec<Client>,
+    /// Only the first cluster has them.
+    pub(crate) lockers: Option<Lockers>,
     invariants: Invariants,
     settling: Settling,
     pub(crate) history: Vec<Operation>,
@@ -95,6 +97,7 @@ impl Site {
             flushes_each_second: setup.flushes && !aims_flush,
             cluster,
             clients: (0..setup.clients).map(client).collect(),
+            lockers: (number == 0 && setup.has_lockers()).then(|| Lockers::new(&setup)),
             invariants: Invariants::default(),
             settling: Settling::default(),
             history: Vec::new(),
@@ -133,6 +136,9 @@ impl Site {
         };
         for client in &mut self.clients {
             client.run(&self.cluster, asking, &mut self.history)?;
+        }
+        if let Some(lockers) = &mut self.lockers {
+            lockers.run(&self.cluster, asking != Asking::Nothing)?;
         }
         self.watch_processes()?;
         if self.faults.operator.take_beginning() {

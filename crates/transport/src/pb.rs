@@ -1247,6 +1247,10 @@ pub struct ReadRequest {
     /// their answers in the place of a large item.
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub steps: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// For each of the first `keys`, when the replica may leave out the value: 0 never, the largest
+    /// number always, and any other number if it is the item's cas unique.
+    #[prost(uint64, repeated, tag = "7")]
+    pub omits: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadReply {

@@ -41,6 +41,7 @@ mod full_link;
 mod growth;
 mod handshake_storm;
 mod headline;
+mod held_locks;
 mod host;
 mod hostile_clients;
 mod idle_connections;

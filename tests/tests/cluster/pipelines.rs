@@ -128,6 +128,42 @@ fn short_replies_about_a_large_item_move_few_bytes() -> Result<()> {
     bed.finish()
 }
 
+/// Method: the least traffic of several reads leaves out the agent's own.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_read_that_needs_no_value_moves_none() -> Result<()> {
+    let Some(bed) = distant_agent(false, None)? else { return Ok(()) };
+    let (host, mut client) = (bed.host_of(0), bed.client(0)?);
+    let mut redis = bed.hosts.at(host, || Ok(RespClient::connect(REDIS_PORT)?))?;
+    for len in [10_000, 431_000] {
+        client.set("s", 7, 999, &vec![b'v'; len])?;
+        let cas = client.gets("s")?.context("no item")?.cas_unique;
+        let check = |read: &str, ask: &mut dyn FnMut(&str) -> Result<bool>| {
+            let mut least = u64::MAX;
+            for _ in 0..5 {
+                let before = bed.hosts.traffic(host)?.received;
+                ensure!(ask(read)?, "a wrong reply to {read}");
+                least = least.min(bed.hosts.traffic(host)?.received - before);
+            }
+            println!("{read} of {len} bytes: {least} bytes");
+            ensure!(least < 1000, "{read} has moved {least} bytes");
+            Ok(())
+        };
+        let head = format!("HD f7 s{len} c{cas}");
+        check("mg s f s c", &mut |read| Ok(client.ask(read)? == head))?;
+        check(&format!("mg s f s c v C{cas}"), &mut |read| Ok(client.ask(read)? == head))?;
+        for (read, want) in [("EXISTS s", 1..2), ("EXISTS s t s", 2..3), ("TTL s", 900..1000)] {
+            let is_right = |reply| matches!(reply, RespValue::Integer(it) if want.contains(&it));
+            check(read, &mut |read| Ok(is_right(redis.ask(read)?)))?;
+        }
+        client.send(format!("mg s v C{}\r\nmg s v C{}\r\n", cas - 1, u64::MAX).as_bytes())?;
+        for _ in 0..2 {
+            ensure!(client.line()? == format!("VA {len}") && client.line()? == "v".repeat(len));
+        }
+    }
+    bed.finish()
+}
+
 /// A cluster, and an agent that is 20 ms away.
 fn distant_agent(has_disks: bool, mbit: Option<u32>) -> Result<Option<Bed>> {
     let words = format!("{PATIENT} --redis-listen 127.0.0.1:{REDIS_PORT}");

@@ -308,7 +308,7 @@ impl Script {
     fn get(&mut self) -> BoxFuture<'static, Result<Fetched, Unavailable>> {
         let (fetcher, key) = (Arc::clone(&self.fetcher), Box::from(*b"k"));
         let mut get =
-            async move { fetcher.fetch(vec![Wanted { key, is_use: true, steps: None }]).await }
+            async move { fetcher.fetch(vec![Wanted { key, ..Wanted::item(b"", true) }]).await }
                 .boxed();
         assert!((&mut get).now_or_never().is_none());
         self.run();

@@ -24,8 +24,10 @@ impl Fetched {
     /// time.
     pub(crate) fn pop(&mut self, at: UnixMillis) -> Option<(Box<[u8]>, Lookup)> {
         let mut first = self.known.pop_front()?;
-        if let (_, Lookup::Hit(item, _)) = &mut first {
-            item.shift_deadline(self.at, at);
+        match &mut first.1 {
+            Lookup::Hit(item, _) => item.shift_deadline(self.at, at),
+            Lookup::Head(head) => head.item.shift_deadline(self.at, at),
+            Lookup::Inspected(_) | Lookup::Miss(_) | Lookup::Unknown(_) => {}
         }
         Some(first)
     }
@@ -114,5 +116,5 @@ fn wire_len(wanted: &Wanted) -> usize {
 
 /// Limit for the keys of one request, in bytes. A node accepts twice as much.
 const REQUEST_LEN_MAX: usize = 32 * 1024;
-/// Tag and length of a key on the wire, and its position in `looks`.
-const KEY_OVERHEAD: usize = 8;
+/// Tag and length of a key on the wire, its position in `looks`, and its number in `omits`.
+const KEY_OVERHEAD: usize = 18;

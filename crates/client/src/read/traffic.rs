@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use engine::{Lookup, Unavailable, UnixMillis, Wanted, decode_lookups};
+use engine::{Lookup, Omit, Unavailable, UnixMillis, Wanted, decode_lookups};
 use tokio::time::{Duration, Instant};
 use transport::env::flow::{ByteWindow, Departure, Progress, SMALL_LEN_MAX};
 use transport::env::lanes::{Lane, Lanes};
@@ -119,7 +119,7 @@ impl Traffic {
         let limit = self.window.limit();
         let mut request = pb::ReadRequest { reply_len: limit as u64 / 2, ..Default::default() };
         let wanted = round.reads.iter().flat_map(|read| &read.wanted);
-        for (position, Wanted { key, is_use, steps }) in (0..).zip(wanted) {
+        for (position, Wanted { key, is_use, steps, omit }) in (0..).zip(wanted) {
             request.keys.push(Bytes::copy_from_slice(key));
             if !is_use {
                 request.looks.push(position);
@@ -127,6 +127,10 @@ impl Traffic {
             if let Some(steps) = steps {
                 request.steps.resize(position as usize, Bytes::new());
                 request.steps.push(Bytes::copy_from_slice(steps));
+            }
+            if *omit != Omit::Never {
+                request.omits.resize(position as usize, Omit::Never.to_wire());
+                request.omits.push(omit.to_wire());
             }
         }
         if round.large_len.is_none() {

@@ -25,7 +25,9 @@ impl Router {
             Some(Lookup::Hit(item, _)) => Some(item),
             Some(Lookup::Miss(_)) => None,
             Some(Lookup::Unknown(error)) => return Err(*error),
-            Some(Lookup::Inspected(_)) | None => return Err(Unavailable::Timeout),
+            Some(Lookup::Head(_) | Lookup::Inspected(_)) | None => {
+                return Err(Unavailable::Timeout);
+            }
         };
         let routes = self.routes();
         let target = routes.target_of(key).ok_or(Unavailable::Elsewhere)?;

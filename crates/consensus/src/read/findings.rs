@@ -1,9 +1,9 @@
 //! A replica's reply to the reads of an agent, in which each client has a share of the bytes.
 //!
 //! For `HGET` and similar reads of an item over 16 KiB, a node sends the answer instead of the
-//! item.
+//! item. It sends no value that the agent's client has already, or has not asked for.
 
-use engine::{Inspection, Lookup, Reader, UnixMillis, Wanted, encode_lookup, inspect};
+use engine::{Head, Inspection, Lookup, Omit, Reader, UnixMillis, Wanted, encode_lookup, inspect};
 use transport::pb;
 
 /// Looks up the keys of `request` at the time `at`, as far as the reply has room.
@@ -29,8 +29,13 @@ pub fn find(reader: &Reader, request: &pb::ReadRequest, at: UnixMillis) -> pb::R
             let room = share.saturating_sub(spent - start);
             let is_use = request.looks.binary_search(&position).is_err();
             let steps = request.steps.get(position as usize).filter(|_| ANSWERS_LEN_MAX < len);
+            let omit = request.omits.get(position as usize).copied().map(Omit::from_wire);
             let before_len = findings.len();
-            if let Some(steps) = steps
+            if let Some(omit) = omit.filter(|omit| *omit != Omit::Never && room != 0)
+                && let Some(head) = head(reader, key, omit, at, is_use)
+            {
+                encode_lookup(&Lookup::Head(Box::new(head)), &mut findings);
+            } else if let Some(steps) = steps
                 && (client.count == 0 || len / INSPECTED_PER_SENT <= room)
                 && let Some(inspection) = inspection(reader, key, steps, at, is_use)
             {
@@ -54,6 +59,15 @@ pub fn find(reader: &Reader, request: &pb::ReadRequest, at: UnixMillis) -> pb::R
         served.clear();
     }
     pb::ReadReply { proven: true, at: at.0, findings: findings.into(), served }
+}
+
+/// The head of the item, if there is one whose value may be omitted.
+fn head(reader: &Reader, key: &[u8], omit: Omit, at: UnixMillis, is_use: bool) -> Option<Head> {
+    let Lookup::Hit(item, usage) = reader.look(key, at, false) else { return None };
+    omit.covers(&item).then(|| {
+        reader.look(key, at, is_use);
+        Head::of(item, usage)
+    })
 }
 
 /// The answers of `steps`; `None` if there are none, or they are too long to pass other reads.

@@ -15,6 +15,11 @@ pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
         None
     }
 
+    /// Whether the client stays connected between its requests.
+    fn is_connection(&self) -> bool {
+        true
+    }
+
     /// Whether the client has closed or reset its side, even if input is still unread.
     fn has_hung_up(&self) -> bool {
         self.socket().is_some_and(|socket| {
@@ -44,4 +49,8 @@ impl<S: ClientStream> ClientStream for TlsStream<S> {
 
 impl ClientStream for DuplexStream {}
 
-impl<W: AsyncWrite + Unpin + Send> ClientStream for Join<&[u8], W> {}
+impl<W: AsyncWrite + Unpin + Send> ClientStream for Join<&[u8], W> {
+    fn is_connection(&self) -> bool {
+        false
+    }
+}

@@ -1,6 +1,6 @@
 //! Answers to meta commands.
 
-use engine::{CasUnique, Item, Marks, MetaOutcome, Outcome, UnixMillis, Usage};
+use engine::{CasUnique, Item, Marks, MetaOutcome, Omit, Outcome, UnixMillis, Usage};
 use protocol::{MetaItem, MetaReply, MetaStatus, ProtocolError, ReplyTo};
 
 use super::{Kind, count};
@@ -109,18 +109,25 @@ pub(crate) struct ReplyExtras {
     pub(crate) usage: Usage,
     pub(crate) ttl_s: Option<u64>,
     pub(crate) won: bool,
+    /// The item may have come without its value.
+    pub(crate) value_len: usize,
 }
 
 impl ReplyExtras {
     /// The fields for an item that was read at `at` and not changed.
     pub(crate) fn read(item: &Item, usage: Usage, at: UnixMillis) -> Self {
-        Self { usage, ttl_s: ttl_s(item.deadline(), at), won: false }
+        Self { usage, ttl_s: ttl_s(item.deadline(), at), won: false, value_len: item.value().len() }
     }
 
     fn of(found: &MetaOutcome, usage: Usage, reply: MetaReply) -> Self {
         let before = reply.wants_ttl_before();
         let deadline = if before { found.deadline_before() } else { found.item.deadline() };
-        Self { usage, ttl_s: ttl_s(deadline, found.now), won: found.won }
+        Self {
+            usage,
+            ttl_s: ttl_s(deadline, found.now),
+            won: found.won,
+            value_len: found.item.value().len(),
+        }
     }
 
     pub(crate) fn of_item(self, item: &Item) -> MetaItem<'_> {
@@ -130,7 +137,7 @@ impl ReplyExtras {
             key_is_base64: marks.has(Marks::BASE64),
             flags: item.flags(),
             cas: item.cas_unique().0,
-            size: item.value().len(),
+            size: self.value_len,
             ttl_s: self.ttl_s,
             idle_s: self.usage.idle_s,
             fetched: self.usage.fetched,
@@ -139,6 +146,11 @@ impl ReplyExtras {
             token_sent: marks.has(Marks::TOKEN_SENT),
         }
     }
+}
+
+/// When the answer of an `mg` has no value.
+pub(crate) fn omit_of(reply: MetaReply, unless_cas: Option<CasUnique>) -> Omit {
+    if reply.wants_value() { unless_cas.map_or(Omit::Never, Omit::IfCurrent) } else { Omit::Always }
 }
 
 /// Appends the answer of an `mg` that has found `item`.
@@ -150,7 +162,7 @@ pub(crate) fn hit(
     output: &mut Output,
 ) {
     let meta = shown.of_item(&item);
-    if reply.wants_value() && unless_cas != Some(item.cas_unique()) {
+    if !omit_of(reply, unless_cas).covers(&item) {
         reply.item(MetaStatus::Va, meta.size, &meta, output.bytes());
         output.value(item, b"\r\n");
     } else {

@@ -1,11 +1,14 @@
 //! Requests of several keys, which may have to stop half-way.
 
-use engine::{Backend, Command, Database, Expiry, Item, KEY_LEN_MAX, Missing, UnixMillis, Wanted};
+use engine::{
+    Backend, Command, Database, Expiry, Item, KEY_LEN_MAX, Missing, Omit, UnixMillis, Wanted,
+};
 use protocol::{Admin, Keys, ReplyTo, Request, RespRequest};
 
 use super::{Halt, Need, PartialRequest, Session, resp};
 use crate::clock::wall_clock;
 use crate::lower;
+use crate::pending::meta::omit_of;
 use crate::pending::{PendingReply, WRONG_TYPE, is_wrong_type};
 use crate::prefixes::PrefixEvent;
 
@@ -124,7 +127,7 @@ impl<B: Backend> Session<B> {
     /// Answers an `add` that only tests whether an item exists.
     pub(super) fn probe(&mut self, key: &[u8], reply_to: ReplyTo, len: usize) -> Result<(), Halt> {
         let at = self.read_at(len)?;
-        match self.find(key, at, true)? {
+        match self.find_head(key, at, true, Omit::Always)? {
             Ok(_) => reply_to.not_stored(self.output.bytes()),
             Err(_) => reply_to.stored(0, self.output.bytes()),
         }
@@ -173,7 +176,7 @@ impl<B: Backend> Session<B> {
                 if is_late || !self.add_wanted(request, count_max, &mut wanted) {
                     break;
                 }
-            } else if let Some(one) = wanted_by(&request) {
+            } else if let Some(one) = wanted_by(&request, parsed.reply_to) {
                 wanted.push(one);
             } else if !matches!(request, Request::Admin(Admin::Noop | Admin::MetaNoop)) {
                 break;
@@ -213,12 +216,15 @@ fn used(key: &[u8]) -> Wanted {
 }
 
 /// The key of a single-key read other than `get`.
-fn wanted_by(request: &Request<'_>) -> Option<Wanted> {
+fn wanted_by(request: &Request<'_>, reply_to: ReplyTo) -> Option<Wanted> {
     if let Request::Store(store) = request {
-        return lower::is_existence_probe(store).then(|| used(store.key));
+        return lower::is_existence_probe(store)
+            .then(|| Wanted::head(store.key, true, Omit::Always));
     }
-    if let Request::MetaGet { get, no_bump, .. } = request {
-        return Some(Wanted::item(get.key, !no_bump));
+    if let (Request::MetaGet { get, no_bump, unless_cas }, ReplyTo::Meta(reply)) =
+        (request, reply_to)
+    {
+        return Some(Wanted::head(get.key, !no_bump, omit_of(reply, *unless_cas)));
     }
     if let Request::MetaDebug { key, .. } = request {
         return Some(Wanted::item(key, false));

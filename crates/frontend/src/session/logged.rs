@@ -182,6 +182,7 @@ fn role_of(Parsed { request, reply_to, .. }: &Parsed<'_>) -> Option<Role> {
         } => read_if(matches!(reply_to, ReplyTo::Meta(reply) if !reply.wants_usage())),
         Request::Resp(RespRequest::Exists(keys)) => read_if(keys.len() == 1),
         Request::Resp(RespRequest::Ttl { .. }) => Some(Role::Read),
+        Request::Resp(RespRequest::DeleteIfEqual { .. }) => Some(Role::Write),
         Request::Resp(RespRequest::Edit(edit)) => {
             resp::writes(*edit).map(|writes| if writes { Role::Write } else { Role::Read })
         }

@@ -3,14 +3,14 @@
 //! An `mg` that may touch, create or win an item goes through the log. The marks "stale", "won" and
 //! "key in base64" are replicated.
 
-use engine::{Backend, CasUnique, Command, Item, MetaGet, Missing, UnixMillis, Usage};
+use engine::{Backend, CasUnique, Command, Head, MetaGet, Missing, UnixMillis, Usage};
 use protocol::{MetaReply, MetaStatus, ProtocolError, ReplyTo};
 
 use super::{Halt, Session};
 use crate::clock::wall_clock;
 use crate::lower;
 use crate::pending::PendingReply;
-use crate::pending::meta::{MetaKind, PendingMetaReply, ReplyExtras, hit};
+use crate::pending::meta::{MetaKind, PendingMetaReply, ReplyExtras, hit, omit_of};
 
 impl<B: Backend> Session<B> {
     /// Executes `mg` as a read, or through the log if it may change or create the item.
@@ -33,12 +33,13 @@ impl<B: Backend> Session<B> {
             }
         } else {
             let at = self.read_at(len)?;
-            match self.find(key, at, !no_bump)? {
-                Ok((item, usage)) if item.is_changed_by(get, at) => usage,
+            let omit = omit_of(reply, unless_cas);
+            match self.find_head(key, at, !no_bump, omit)? {
+                Ok(head) if head.item.is_changed_by(get, at) => head.usage,
                 Err(_) if get.vivify.is_some() => Usage::default(),
                 found => {
-                    if let (Ok((item, _)), true) = (&found, reply.wants_value()) {
-                        self.may_keep(item.value().len())?;
+                    if let Some(head) = found.as_ref().ok().filter(|it| !omit.covers(&it.item)) {
+                        self.may_keep(head.value_len)?;
                     }
                     self.send_meta(key, found, at, reply, unless_cas);
                     return Ok(());
@@ -56,19 +57,16 @@ impl<B: Backend> Session<B> {
     pub(super) fn send_meta(
         &mut self,
         key: &[u8],
-        found: Result<(Item, Usage), Missing>,
+        found: Result<Head, Missing>,
         at: UnixMillis,
         reply: MetaReply,
         unless_cas: Option<CasUnique>,
     ) {
-        self.count_read(
-            key,
-            found.as_ref().map(|(item, _)| item.value().len()).map_err(|why| *why),
-        );
-        let Ok((item, usage)) = found else {
+        self.count_read(key, found.as_ref().map(|head| head.value_len).map_err(|why| *why));
+        let Ok(Head { item, usage, value_len }) = found else {
             return reply.status(MetaStatus::En, key, self.output.bytes());
         };
-        let shown = ReplyExtras::read(&item, usage, at);
+        let shown = ReplyExtras { value_len, ..ReplyExtras::read(&item, usage, at) };
         hit(reply, item, &shown, unless_cas, &mut self.output);
     }
 

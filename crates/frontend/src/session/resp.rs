@@ -10,7 +10,7 @@ mod many_keys;
 mod rename;
 mod scan;
 
-use engine::{Backend, Command, Database, Expiry, MetaGet, Outcome, Wanted};
+use engine::{Backend, Command, Database, Expiry, MetaGet, Omit, Outcome, Wanted};
 use protocol::{
     Extension, ProtocolError, ReplyTo, RespError, RespName, RespReply, RespRequest, RespVersion,
 };
@@ -27,8 +27,6 @@ use crate::refusals::{is_greeting, is_probe};
 pub(super) enum Progress {
     #[default]
     None,
-    /// A compare-and-delete has found the item with this cas unique equal.
-    Equal(engine::CasUnique),
     /// An extension has found its lock, which is to get this expiry.
     Extending(Box<(engine::Item, Expiry)>),
     Keys(Box<ManyKeys>),
@@ -50,15 +48,14 @@ impl<B: Backend> Session<B> {
     ) -> Result<(), Need> {
         let len = bytes.len();
         let done = match request {
-            RespRequest::Edit(_) | RespRequest::Ttl { .. } => self.edit(request, reply, bytes),
+            RespRequest::DeleteIfEqual { .. } | RespRequest::Edit(_) | RespRequest::Ttl { .. } => {
+                self.edit(request, reply, bytes)
+            }
             RespRequest::Exists(keys) if keys.len() == 1 => self.edit(request, reply, bytes),
             RespRequest::Persist(key) => return self.persist(key, ReplyTo::Resp(reply)),
             RespRequest::DeleteAll(keys) => self.begin_keys(Verb::Delete, keys, reply, bytes),
             RespRequest::Exists(keys) => self.begin_keys(Verb::Count, keys, reply, bytes),
             RespRequest::GetAll(keys) => self.begin_keys(Verb::Get, keys, reply, bytes),
-            RespRequest::DeleteIfEqual { key, value } => {
-                self.delete_if_equal(key, value, reply, len)
-            }
             RespRequest::Extend(extension) => self.extend(extension, reply, len),
             RespRequest::Rename { key, to } => self.rename(key, to, reply, len),
             RespRequest::Scan(scan) => self.scan(scan, reply),
@@ -233,13 +230,14 @@ impl<B: Backend> Session<B> {
         let mut add = |key: &[u8], is_use| wanted.push(Wanted::item(key, is_use));
         match request {
             RespRequest::Exists(keys) if keys.len() != 1 => {
-                keys.take(count_max).for_each(|key| add(key, false));
+                wanted
+                    .extend(keys.take(count_max).map(|key| Wanted::head(key, false, Omit::Always)));
             }
             RespRequest::GetAll(keys) => keys.take(count_max).for_each(|key| add(key, true)),
             RespRequest::Edit(_) | RespRequest::Exists(_) | RespRequest::Ttl { .. } => {
                 return edit::wanted_by(request).map(|one| wanted.push(one)).is_some();
             }
-            RespRequest::DeleteIfEqual { key, .. } | RespRequest::Extend(Extension { key, .. }) => {
+            RespRequest::Extend(Extension { key, .. }) => {
                 add(key, false);
                 return false;
             }

@@ -69,3 +69,17 @@ async fn whoever_waits_for_an_answer_or_sends_is_not_closed() {
     sending.write_all(b"\r\n").await.unwrap();
     expect(&mut sending, "STORED\r\n").await;
 }
+
+#[tokio::test]
+async fn whoever_holds_a_lock_is_closed_only_after_the_unlock() {
+    let fixture = fixture();
+    let mut holder = fixture.connect(1024);
+    holder.write_all(b"ms lock 1 ME Lhold\r\nx\r\n").await.unwrap();
+    expect(&mut holder, "HD L\r\n").await;
+    for _ in 0..2 {
+        assert_eq!(fixture.connect(1024).read(&mut [0]).await.unwrap(), 0);
+    }
+    holder.write_all(b"md lock\r\n").await.unwrap();
+    expect(&mut holder, "HD\r\n").await;
+    assert_eq!(holder.read(&mut [0]).await.unwrap(), 0);
+}

@@ -181,28 +181,36 @@ async fn a_delete_that_fails_half_way_is_uncertain() {
     expect(&mut client, "-UNCERTAIN only some of the keys were deleted\r\n+PONG\r\n").await;
 }
 
-/// Method: another client's write is applied between the read and the delete.
+/// Method: another client's write is applied first. The lock of the next page is in flight too.
 #[tokio::test]
-async fn compare_and_delete_is_atomic() {
-    for (between, want) in [("SET k theirs", ":0\r\n:1\r\n"), ("SET k mine", ":1\r\n:0\r\n")] {
-        let fixture = Fixture::new();
-        fixture.ask("SET k mine").await;
-        fixture.node.hold();
-        let _other = fixture.begin(between, 1).await;
-        let mut client = fixture.begin("DELIFEQ k mine; EXISTS k", 2).await;
-        fixture.node.release_all();
-        expect(&mut client, want).await;
+async fn an_unlock_is_atomic_and_holds_up_no_other_page() {
+    let unlocks = [
+        "DELIFEQ k mine",
+        "EVALSHA B70C2384248F88E6B75B9F89241A180F856AD852 1 k mine",
+        "EVALSHA 647c65a442733a1aa440f99908d249d13b4d6c4a 1 k mine",
+    ];
+    for unlock in unlocks {
+        for (first, want) in [("SET k theirs", ":0\r\n$-1\r\n"), ("SET k mine", ":1\r\n+OK\r\n")] {
+            let fixture = Fixture::new();
+            fixture.ask("SET k mine").await;
+            fixture.node.hold();
+            let _other = fixture.begin(first, 1).await;
+            let mut client = fixture.begin(&format!("{unlock}; SET k next NX"), 3).await;
+            fixture.node.release_all();
+            expect(&mut client, want).await;
+        }
     }
 }
 
-/// Method: the first delete is outdated after 1.5 s, and the second read never gets its barrier.
+/// Method: the first write is outdated after 1.5 s, and the second read never gets its barrier.
 #[tokio::test(start_paused = true)]
-async fn all_steps_of_a_compare_and_delete_share_one_budget() {
+async fn all_steps_of_an_extension_share_one_budget() {
     let fixture = Fixture::new();
-    fixture.ask("SET k mine").await;
+    fixture.ask("SET k mine EX 60").await;
     fixture.node.hold();
-    let _other = fixture.begin("SET k mine", 1).await;
-    let (mut client, began) = (fixture.begin("DELIFEQ k mine", 2).await, Instant::now());
+    let _other = fixture.begin("SET k mine EX 60", 1).await;
+    let extend = "EVALSHA 4a484ac024e9b025224cd9f8e1d59dbf3c15d00d 1 k mine 1000";
+    let (mut client, began) = (fixture.begin(extend, 2).await, Instant::now());
     tokio::time::advance(Duration::from_millis(1500)).await;
     fixture.node.set_lease(false);
     fixture.node.time_out_barriers();

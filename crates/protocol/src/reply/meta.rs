@@ -26,6 +26,7 @@ pub struct MetaReply {
     pub(crate) value: bool,
     pub(crate) ttl_before: bool,
     pub(crate) key_is_base64: bool,
+    pub(crate) holds: bool,
     /// The length of the value of an `ms`, which `s` shows even if nothing was stored.
     pub(crate) value_len: u32,
     pub(crate) opaque_len: u8,
@@ -99,6 +100,7 @@ impl MetaReply {
             value: false,
             ttl_before: false,
             key_is_base64: false,
+            holds: false,
             value_len: 0,
             opaque_len: 0,
             opaque: [0; OPAQUE_LEN_MAX],
@@ -138,6 +140,16 @@ impl MetaReply {
         self.quiet
     }
 
+    /// `Lhold`: whether the endpoint is to hold the added item as a lock, and says so with `L`.
+    pub fn holds(self) -> bool {
+        self.holds
+    }
+
+    /// The reply for a lock that the endpoint does not hold.
+    pub fn without_hold(self) -> Self {
+        Self { holds: false, ..self }
+    }
+
     /// The reply for an `ma` that created its item, which `q` hides in memcached 1.6.45 but not in
     /// 1.6.18.
     pub fn if_made(self) -> Self {
@@ -165,6 +177,9 @@ impl MetaReply {
         }
         for returned in self.returns.iter() {
             self.put_returned(returned, item, out);
+        }
+        if self.holds {
+            out.put_slice(b" L");
         }
         if self.command == MetaCommand::Get {
             for (is_so, mark) in [(item.token_sent, b" Z"), (item.stale, b" X"), (item.won, b" W")]

@@ -164,13 +164,10 @@ fn begin<'a>(is_digest: bool, command: &mut Command<'a>) -> Result<(Script, &'a 
     Ok((script, command.checked(key)?))
 }
 
-/// The request for an `EVAL` or `EVALSHA`. One that is no edit needs no finished upgrade.
+/// The request for an `EVAL` or `EVALSHA`.
 pub(super) fn parse(is_digest: bool, whole: Command<'_>) -> Result<RespRequest<'_>, RespError> {
     let mut command = whole;
     Ok(match begin(is_digest, &mut command)? {
-        (Script::Unlock(Shape::Sum), key) => {
-            command.take().map(|[value]| RespRequest::DeleteIfEqual { key, value })?
-        }
         (Script::Extend { has_replaces, may_end }, key) => {
             let [token, ms] = command.take()?;
             let ms = command.expiry(Time::Millis, ms).and_then(|_| integer(ms))?;

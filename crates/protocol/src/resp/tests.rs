@@ -78,9 +78,7 @@ fn commands_become_requests() {
         ("UNLINK k", Request::Delete(Delete { key, ..Delete::default() })),
         ("DELEX k", Request::Delete(Delete { key, ..Delete::default() })),
         ("DELEX k ifeq v", unlock.clone()),
-        ("DELIFEQ k v", unlock.clone()),
-        ("EVALSHA B70C2384248F88E6B75B9F89241A180F856AD852 1 k v", unlock.clone()),
-        ("EVALSHA 647c65a442733a1aa440f99908d249d13b4d6c4a 1 k v", unlock),
+        ("DELIFEQ k v", unlock),
         ("AUTH v", Request::Admin(Admin::Authenticate { user: b"default", password: value })),
         ("CLIENT SETINFO LIB-NAME x", Request::Admin(Admin::NoEffect)),
     ];

@@ -187,7 +187,8 @@ fn store<'a>(
     };
     // The length fits an `i32`, so the conversion does not saturate.
     let value_len = u32::try_from(value_len).unwrap_or(u32::MAX);
-    Ok((store, MetaReply { value_len, ..reply(MetaCommand::Store, &flags)? }))
+    let holds = flags.hold && mode == StoreMode::Add;
+    Ok((store, MetaReply { value_len, holds, ..reply(MetaCommand::Store, &flags)? }))
 }
 
 /// Parses the key and the flags of `mg` and `md`.

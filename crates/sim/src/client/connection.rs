@@ -135,4 +135,4 @@ pub(super) fn send_and_close(cluster: &Cluster, host: HostId, requests: &str) {
 }
 
 /// The bytes that a socket buffers in each direction.
-const SOCKET_LEN: usize = 256 * 1024;
+pub(super) const SOCKET_LEN: usize = 256 * 1024;

@@ -3,7 +3,7 @@
 use std::task::{Context, Poll};
 
 use canary::Canary;
-use engine::{Backend, Missing, Outcome, Unavailable, UnixMillis, Usage, inspect};
+use engine::{Backend, Head, Missing, Outcome, Unavailable, UnixMillis, Usage, inspect};
 
 use super::needed_len;
 use crate::buffer::InputBuffer;
@@ -85,7 +85,13 @@ impl<B: Backend> Session<B> {
                 read.reply_to.end(self.output.bytes());
             }
             ReadForm::Meta { reply, unless_cas } => {
-                self.send_meta(key, found.map(|it| (it, Usage::default())), at, reply, unless_cas);
+                self.send_meta(
+                    key,
+                    found.map(|it| Head::of(it, Usage::default())),
+                    at,
+                    reply,
+                    unless_cas,
+                );
             }
             ReadForm::Steps(ref steps, ref answer) => {
                 let answers = inspect(found.as_ref().ok(), steps, at, self.limits.item_len_max);

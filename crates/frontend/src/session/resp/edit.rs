@@ -3,7 +3,7 @@
 //! An edit that returns values reserves buffer memory for its reply before it is proposed. When
 //! memory is short, it first reads the item, so that only long replies wait.
 
-use engine::{Backend, Command, Lookup, Missing, Step, Wanted, encode_step, inspect};
+use engine::{Backend, Command, Lookup, Missing, Omit, Step, Wanted, encode_step, inspect};
 use protocol::{Edit, Request, RespError, RespName, RespReply, RespRequest, Shape};
 
 use super::Progress;
@@ -95,7 +95,12 @@ pub(super) fn wanted_by(request: RespRequest<'_>) -> Option<Wanted> {
     let (key, _) = Request::Resp(request).compile(RespReply::default(), &mut note).ok()?;
     note(Step::End);
     let steps = (!needs_item && steps.len() <= Wanted::STEPS_LEN_MAX).then(|| steps.into());
-    (!writes).then(|| Wanted { key: key.into(), is_use, steps })
+    (!writes).then(|| Wanted { steps, ..Wanted::head(key, is_use, omit_of(&request)) })
+}
+
+fn omit_of(request: &RespRequest<'_>) -> Omit {
+    let is_about_item = matches!(request, RespRequest::Exists(_) | RespRequest::Ttl { .. });
+    if is_about_item { Omit::Always } else { Omit::Never }
 }
 
 impl<B: Backend> Session<B> {
@@ -117,12 +122,15 @@ impl<B: Backend> Session<B> {
         let lookup = self.look(key, at, is_use);
         let (value_len, answers) = match &lookup {
             Some(Lookup::Hit(item, _)) => (Ok(item.value().len()), run(Some(item))),
+            Some(Lookup::Head(head)) if omit_of(&request).covers(&head.item) => {
+                (Ok(head.value_len), run(Some(&head.item)))
+            }
             Some(Lookup::Miss(why)) => (Err(*why), run(None)),
             Some(Lookup::Inspected(it)) if it.steps == program.steps => {
                 (Ok(it.value_len), Some(it.answers.clone()))
             }
             Some(Lookup::Unknown(error)) => return Err(Halt::Unavailable(*error)),
-            Some(Lookup::Inspected(_)) | None => return Err(Need::Barrier.into()),
+            Some(Lookup::Head(_) | Lookup::Inspected(_)) | None => return Err(Need::Barrier.into()),
         };
         self.may_keep(answers.as_deref().map_or(0, values_len))?;
         self.send_answers(key, is_use, value_len, answers, &answer).map_err(Halt::Refused)

@@ -1,50 +1,13 @@
-//! The commands on a lock that read it, and then write on the condition of its cas unique.
+//! Extends a lock by an amount, for which no edit has a step: reads it, and then writes on the
+//! condition of its cas unique.
 
 use engine::{Backend, Command, Outcome, StepError, Store, is_hash};
 use protocol::{Extension, ReplyTo, RespError, RespReply};
 
-use super::{Progress, delete};
-use crate::pending::Kind;
+use super::Progress;
 use crate::session::{Halt, Session};
 
 impl<B: Backend> Session<B> {
-    /// Reads the item, and deletes it on the condition that its cas unique is still the same. If
-    /// not, begins again, because the new value may be equal too.
-    pub(super) fn delete_if_equal(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-        reply: RespReply,
-        len: usize,
-    ) -> Result<(), Halt> {
-        self.in_order()?;
-        self.deadlines.begin_steps();
-        let is_deleted = loop {
-            if let Progress::Equal(cas) = self.progress {
-                let outcome = self.outcome_of(&delete(key, Some(cas)))?;
-                if outcome != Outcome::Exists {
-                    crate::pending::count(Kind::Delete, &outcome, &self.context.counters);
-                    self.count_prefix(key, crate::prefixes::PrefixEvent::Delete);
-                    break outcome == Outcome::Deleted;
-                }
-                self.progress = Progress::None;
-            }
-            let at = self.read_at(len)?;
-            match self.find(key, at, false)? {
-                Ok((item, _)) if is_hash(item.flags(), item.value()) => {
-                    reply.refuse(RespError::Failed(StepError::WrongType), self.output.bytes());
-                    return Ok(());
-                }
-                Ok((item, _)) if item.value() == value => {
-                    self.progress = Progress::Equal(item.cas_unique());
-                }
-                Ok(_) | Err(_) => break false,
-            }
-        };
-        reply.integer(is_deleted.into(), self.output.bytes());
-        Ok(())
-    }
-
     /// Stores the lock again, so that concurrent extensions conflict and each one counts. The time
     /// between the read and the write only makes the lock last longer.
     #[expect(clippy::wildcard_enum_match_arm, reason = "a `cas` has only a few outcomes")]

@@ -3,7 +3,7 @@
 //! Such a command waits for the cluster every few hundred keys. It is parsed only once, so that its
 //! cost is linear.
 
-use engine::{Backend, HASH_FLAGS, Item, Wanted, is_hash};
+use engine::{Backend, HASH_FLAGS, Item, Omit, Wanted, is_hash};
 use protocol::{Arguments, ArgumentsLeft, ReplyTo, RespReply};
 
 use super::{Progress, delete};
@@ -46,9 +46,13 @@ impl ManyKeys {
         wanted: &mut Vec<Wanted>,
     ) -> &'a [u8] {
         let (bytes, behind) = input.split_at_checked(self.len).unwrap_or_default();
-        let one = |key: &[u8]| Wanted::item(key, self.verb == Verb::Get);
+        let one = |key: &[u8]| Wanted::head(key, self.verb == Verb::Get, self.omit());
         wanted.extend(Arguments::resume(bytes, self.left).take(count_max).map(one));
         behind
+    }
+
+    fn omit(&self) -> Omit {
+        if self.verb == Verb::Get { Omit::Never } else { Omit::Always }
     }
 }
 
@@ -93,7 +97,8 @@ impl<B: Backend> Session<B> {
                 return Err(Need::Yield.into());
             }
             turn_count += 1;
-            let found = self.find(key, at, command.verb == Verb::Get)?.map(|(item, _)| item);
+            let found = self.find_head(key, at, command.verb == Verb::Get, command.omit())?;
+            let found = found.map(|head| head.item);
             command.left = keys.left();
             command.found_count += u32::from(found.is_ok());
             if command.verb == Verb::Count {

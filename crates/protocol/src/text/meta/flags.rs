@@ -25,6 +25,8 @@ pub(super) struct Flags<'a> {
     pub(super) delta: Option<u64>,
     /// `x`.
     pub(super) drop_value: bool,
+    /// `Lhold`, our own flag: a lock that ends with its connection.
+    pub(super) hold: bool,
     /// `J`.
     pub(super) initial: Option<u64>,
     /// `I`.
@@ -113,8 +115,9 @@ impl<'a> Flags<'a> {
                 let initial = parse_u64(argument).ok_or(ProtocolError::BadMetaInitial);
                 self.initial = note(initial, bad);
             }
-            // These flags are hints for a proxy.
-            b'L' | b'P' => {}
+            // In memcached, these flags are hints for a proxy.
+            b'L' => self.hold = argument == b"hold",
+            b'P' => {}
             b'M' => self.mode = Some(argument.first().copied()),
             b'N' => self.vivify = note(expiry(), bad),
             b'O' => {
