@@ -18,6 +18,7 @@
 
 mod agents;
 mod application;
+mod bulk;
 mod cache;
 mod ceiling;
 mod cluster;
@@ -41,7 +42,6 @@ mod options;
 mod overload;
 mod pages;
 mod redis;
-mod redis_port;
 mod rejoin;
 mod restart;
 mod sick;
@@ -127,7 +127,7 @@ fn measure(
         Part::Zones => show("zones", &zones::run(options)?, true),
         Part::Agents => show("agents", &agents::run(options)?, true),
         Part::Redis => show("redis", &redis::run(options)?, true),
-        Part::RedisPort => show("redis-port", &redis_port::run(options)?, true),
+        Part::Bulk => show("bulk", &bulk::run(options)?, true),
         Part::Losses => show("losses", &losses::run(options)?, true),
         Part::Ceiling => show("ceiling", &ceiling::run(options)?, true),
         Part::MultiGet => show("multi-get", &multi_get::run(options)?, true),

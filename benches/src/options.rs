@@ -39,8 +39,8 @@ pub(crate) enum Part {
     Agents,
     /// Sets beside those of a Redis with two replicas and `WAIT 1`
     Redis,
-    /// `SCAN` and `FLUSHDB`, beside Redis with `WAIT 1`
-    RedisPort,
+    /// Scans, flushes, hashes, counters, backups and imports, beside Redis and its tools
+    Bulk,
     /// Sets and gets between machines, beside a Redis with two replicas and `WAIT 1`
     Network,
     /// Reads that a full cache answers, beside a memcached with the same memory
@@ -158,7 +158,7 @@ pub(crate) struct Options {
     pub(crate) items: usize,
 
     /// A released build of raftcached, which the parts `pages`, `losses`, `ceiling`, `multi-get`,
-    /// `sweep`, `snapshot`, `restart` and `instructions` measure too
+    /// `sweep`, `snapshot`, `bulk`, `restart` and `instructions` measure too
     #[arg(long, value_name = "FILE")]
     pub(crate) released: Option<PathBuf>,
 

@@ -156,7 +156,7 @@ fn seconds_until(is_back: impl Fn() -> Result<()>) -> Result<f64> {
     while let Err(why) = is_back() {
         interrupt::check()?;
         ensure!(begun.elapsed() < PATIENCE, "not back after {PATIENCE:?}: {why:#}");
-        thread::sleep(Duration::from_millis(50));
+        thread::sleep(Duration::from_millis(10));
     }
     Ok(begun.elapsed().as_secs_f64())
 }
@@ -176,7 +176,7 @@ impl fmt::Display for Restarts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "seconds until ready, with {} items of {LEN} bytes", self.items)?;
         self.rows.iter().try_for_each(|Row { system, restart_s, rejoin_s }| {
-            writeln!(f, "{system:12} restart {restart_s:6.1}  rejoin {rejoin_s:6.1}")
+            writeln!(f, "{system:12} restart {restart_s:6.2}  rejoin {rejoin_s:6.2}")
         })
     }
 }

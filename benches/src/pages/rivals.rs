@@ -113,6 +113,13 @@ impl Rival {
         Ok(rival)
     }
 
+    /// Ends the Sentinels, which take a primary that is busy for a second for dead.
+    pub(crate) fn without_sentinels(mut self) -> Self {
+        self.processes.truncate(NODE_COUNT);
+        self.way.pids.truncate(NODE_COUNT);
+        self
+    }
+
     /// The host of the primary, according to the Sentinel of `host`.
     pub(crate) fn primary(&self, host: usize) -> Result<usize> {
         let reply = self.ask((host, SENTINEL_PORT), "SENTINEL GET-MASTER-ADDR-BY-NAME main")?;

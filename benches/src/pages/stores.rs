@@ -115,7 +115,7 @@ impl Deployment {
         let shape = BedOptions {
             applications,
             link: Link::with_round_trip(round_trip),
-            server: format!("-m {MEMORY_MIB} {redis}"),
+            server: format!("-m {MEMORY_MIB} {redis} --allow-flush"),
             by_node: (0..NODE_COUNT).map(own_options).collect(),
             agent: redis,
             ..BedOptions::default()
@@ -153,7 +153,7 @@ impl Deployment {
 }
 
 /// Starts a process on `host`, and waits until it listens at `port`.
-pub(super) fn launch(
+pub(crate) fn launch(
     hosts: &Hosts,
     (host, port): (usize, u16),
     command: &Command,
