@@ -52,6 +52,7 @@ pub struct Link {
     /// The task takes all events in each turn, so that few wait.
     events: mpsc::UnboundedSender<Event>,
     task: Mutex<JoinSet<()>>,
+    spare: listing::Spare,
 }
 
 impl Link {
@@ -85,7 +86,19 @@ impl Link {
         let all = stream::select(UnboundedReceiverStream::new(told), reports).boxed();
         let task = Driver::run(dispatcher, from_outside(Arc::clone(&channels)), all).boxed();
         let (task, allowed) = (Mutex::new(JoinSet::from_iter([task])), AtomicU64::new(0));
-        Arc::new(Self { batcher, fetcher, heard, sought, health, channels, allowed, events, task })
+        let spare = listing::Spare::default();
+        Arc::new(Self {
+            batcher,
+            fetcher,
+            heard,
+            sought,
+            health,
+            channels,
+            allowed,
+            events,
+            task,
+            spare,
+        })
     }
 
     /// Ends the link's task. A request that still waits is never answered.

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use crate::batch::version_of;
 use crate::shared::{STRIPE_LANES, Stripes, stripes_of};
-use crate::slot::Slot;
 use crate::{
     Command, EngineStats, Item, LANES, Lanes, Listed, Lookup, OnEviction, Page, Part, ReserveStats,
     Reserves, Settings, Share, UnixMillis, Use, Wake,
@@ -131,13 +130,14 @@ impl Reader {
         let (mut items, asked) = (Vec::new(), *lanes);
         for stripe in stripes_of(asked.start..asked.end) {
             let (times, share) = (self.shared.times(), self.share());
-            let live = |slot: &&Slot| {
-                times.is_live(slot.order, slot.deadline, at)
+            self.shared.stripe_at(stripe)?.read().scan(|slot| {
+                if times.is_live(slot.order, slot.deadline, at)
                     && asked.has(slot.data.key())
                     && share.as_ref().is_none_or(|share| share.holds(slot.data.key()))
-            };
-            let listed = |slot: &Slot| Listed::new(&slot.item(), slot.bits.usage(at));
-            items.extend(self.shared.stripe_at(stripe)?.read().iter().filter(live).map(listed));
+                {
+                    items.push(Listed::new(&slot.item(), slot.bits.usage(at)));
+                }
+            });
             lanes.start = u32::try_from((stripe + 1) * STRIPE_LANES).unwrap_or(LANES);
             if Page::ITEMS_MAX <= items.len() {
                 break;

@@ -1287,6 +1287,9 @@ pub struct ListRequest {
     pub skips_first: u32,
     #[prost(uint32, tag = "3")]
     pub skips_last: u32,
+    /// Makes this the first request of another listing. Version 0.5 gives the empty reply instead.
+    #[prost(bool, tag = "4")]
+    pub restarts: bool,
 }
 /// A stream that ends before the empty reply has failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

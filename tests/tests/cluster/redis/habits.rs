@@ -60,6 +60,26 @@ fn everybody_is_logged_out_by_scan_and_one_del() -> Result<()> {
     first.finish().and(second.finish())
 }
 
+/// Method: listings of no page up to several follow each other, also when the leader has died.
+#[test]
+#[ignore = "run by tests/run"]
+fn each_listing_of_an_agent_sees_the_writes_before_it() -> Result<()> {
+    let cluster = Cluster::start(3)?;
+    let (_agent, port) = agent(&cluster, "")?;
+    let (mut client, mut count) = (RespClient::connect(port)?, 0);
+    for more in [0, 1, 600, 600, 600, 5000] {
+        let sets = Vec::from_iter((count..count + more).map(|it| format!("SET s:{it} 1")));
+        pipeline(&mut client, &sets)?;
+        count += more;
+        let size = client.ask("DBSIZE")?;
+        ensure!(size == RespValue::Integer(count), "{size:?} of {count} keys");
+    }
+    cluster.kill(cluster.leader()?)?;
+    let size = wait_for("a leader", Duration::from_secs(30), || Ok(client.ask("DBSIZE")?))?;
+    ensure!(size == RespValue::Integer(count), "{size:?} of {count} keys");
+    cluster.finish()
+}
+
 /// Method: half of the renames cross two shards. Another client deletes the old key meanwhile, or
 /// adds to it, so each reply says under which key the session must be, and with which count.
 #[test]

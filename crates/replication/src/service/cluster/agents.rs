@@ -77,8 +77,8 @@ impl ClusterService {
             } else {
                 Scope::Items(Lanes { start, end })
             };
-            let mut listing =
-                listing.unwrap_or_else(|| Arc::clone(&service.home).list(scope).fuse().boxed());
+            let begin = || Arc::clone(&service.home).list(scope).fuse().boxed();
+            let mut listing = listing.filter(|_| !request.restarts).unwrap_or_else(begin);
             let page = listing.next().await.transpose().ok()?;
             let page = page.map(|page| page.encode()).unwrap_or_default().into();
             Some((Ok(pb::ListReply { page }), (service, requests, Some(listing))))
