@@ -57,8 +57,8 @@ mod words;
 pub use base64::KeyBuffer;
 pub use error::{ProtocolError, Refusal};
 pub use limits::{
-    BINARY_BODY_LEN_MAX, Compat, ENDED_KEYS_MAX, GET_LINE_LEN_MAX, LINE_LEN_MAX, Limits,
-    RESP_ARGUMENTS_MAX, RESP_REQUEST_EXTRA_LEN,
+    BINARY_BODY_LEN_MAX, Compat, ENDED_KEYS_LEN_MAX, ENDED_KEYS_MAX, GET_LINE_LEN_MAX,
+    LINE_LEN_MAX, Limits, RESP_ARGUMENTS_MAX, RESP_REQUEST_EXTRA_LEN,
 };
 pub use parser::{Parser, Protocol};
 pub use reply::{

@@ -65,5 +65,8 @@ pub const RESP_ARGUMENTS_MAX: usize = 256 * 1024;
 /// 100,000 sessions.
 pub const RESP_REQUEST_EXTRA_LEN: usize = 15 * 1024 * 1024;
 
-/// The keys of one `ended`. So many of the longest fit into one call between nodes.
-pub const ENDED_KEYS_MAX: usize = 250;
+/// The most keys of one `ended`.
+pub const ENDED_KEYS_MAX: usize = 2000;
+
+/// The most bytes of the decoded keys of one `ended`, which must fit into one call between nodes.
+pub const ENDED_KEYS_LEN_MAX: usize = 56 * 1024;

@@ -45,8 +45,9 @@ pub(super) fn announce<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
 
 pub(super) fn ended(words: Words<'_>) -> RequestResult<'_> {
     let keys = crate::Keys::words(words);
-    let is_key = |word| crate::base64::decoded_len(word).is_some();
-    let is_valid = keys.clone().nth(crate::ENDED_KEYS_MAX).is_none() && keys.clone().all(is_key);
+    let len = || keys.clone().map(crate::base64::decoded_len).sum::<Option<usize>>();
+    let is_valid = keys.clone().nth(crate::ENDED_KEYS_MAX).is_none()
+        && len().is_some_and(|len| len <= crate::ENDED_KEYS_LEN_MAX);
     is_valid.then_some(Request::Ended { keys }).ok_or(ProtocolError::BadFormat)
 }
 

@@ -52,6 +52,18 @@ fn incr(key: &[u8], delta: u64) -> Request<'_> {
 }
 
 #[test]
+fn ended_is_bounded_in_keys_and_bytes() {
+    let is_served = |count, key_len| {
+        let mut line = Vec::new();
+        crate::client::Dialect::put_ended(&vec![&vec![b'k'; key_len][..]; count], &mut line);
+        parse(&line).is_ok()
+    };
+    let (count, len) = (crate::ENDED_KEYS_MAX, crate::ENDED_KEYS_LEN_MAX);
+    assert!(is_served(count, 1) && !is_served(count + 1, 1));
+    assert!(is_served(len / 128, 128) && !is_served(len / 128 + 1, 128));
+}
+
+#[test]
 fn stores() {
     let minute = Store {
         key: b"k",

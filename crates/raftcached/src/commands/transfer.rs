@@ -11,6 +11,7 @@
 
 pub(crate) mod access;
 mod backup;
+mod batch;
 mod cluster;
 mod delete;
 mod disk;
@@ -64,6 +65,5 @@ fn is_marker(key: &[u8]) -> bool {
 }
 
 const MARKER_PREFIX: &str = "raftcached:import:";
-/// Requests that are sent before their replies are read, and the bytes of their values.
-const BATCH_COUNT: usize = 500;
+/// The bytes of the values that are asked for before the replies are read.
 const BATCH_LEN: usize = 1024 * 1024;

@@ -138,6 +138,32 @@ fn a_restore_undoes_a_mass_loss_but_no_logout() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: short keys fill a batch and an `ended` by their number, and long keys by their bytes.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_restore_of_many_batches_undoes_no_logout() -> Result<()> {
+    let fleet = Fleet::new(3)?;
+    form(&fleet, "")?;
+    let agent = Agent::start(&fleet.peers(3), fleet.dir(), "")?;
+    let client = &mut TextClient::connect(agent.port())?;
+    let (to, file) = (format!("127.0.0.1:{}", agent.port()), fleet.dir().join("items"));
+    let run = |words: &str| fleet.run(&format!("{words} {to}"));
+    for (key_len, count) in [(28, 4100), (250, 900)] {
+        let all = Vec::from_iter((0..count).map(|number| format!("{number:x>key_len$}")));
+        let (gone, staying) = all.split_at(100);
+        client.store_sessions(&all, key_len)?;
+        let saved = run(&format!("backup {} --from", file.display()))?;
+        saved.check(0, &format!("{count} items saved"))?;
+        gone.iter().try_for_each(|key| client.delete(key).map(drop))?;
+        run("delete --all --to")?.check(0, &format!("{} items deleted", staying.len()))?;
+        run(&format!("restore {} --to", file.display()))?.check(0, "100 items stay deleted")?;
+        expect_found(client, gone, 0).and(expect_found(client, staying, staying.len()))?;
+        run("delete --all --end-sessions --to")?.check(0, "")?;
+        std::fs::remove_file(&file)?;
+    }
+    fleet.finish()
+}
+
 /// Method: the nodes have a network of their own, where the first has the default ports.
 #[test]
 #[ignore = "run by tests/run"]

@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 
+use crate::commands::transfer::Item;
 use crate::commands::transfer::access::Access;
+use crate::commands::transfer::batch::Room;
 use crate::commands::transfer::server::{Condition, Server, Stored};
-use crate::commands::transfer::{BATCH_COUNT, Item};
 
 pub(super) struct Cluster {
     pub(super) server: Server,
@@ -26,7 +27,7 @@ impl Cluster {
     /// The deadline and the cas unique under each of any number of keys.
     pub(super) fn look(&mut self, keys: &[&[u8]]) -> anyhow::Result<Vec<Option<Item>>> {
         let mut found = Vec::new();
-        for keys in keys.chunks(BATCH_COUNT) {
+        for keys in Room::BATCH.split(keys, |key| key) {
             found.extend(self.retry(|server| server.look(keys))?);
         }
         Ok(found)

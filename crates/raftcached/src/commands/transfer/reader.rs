@@ -6,13 +6,14 @@
 use anyhow::Context as _;
 
 use super::access::Access;
+use super::batch::Room;
 use super::listing::{Filter, Gaps, ListedItem, Stats};
 use super::order::{self, Eighths, Ranking};
 use super::pace::Pace;
 use super::redis::Redis;
 use super::server::Server;
 use super::spool::Spool;
-use super::{BATCH_COUNT, BATCH_LEN, Item};
+use super::{BATCH_LEN, Item};
 use crate::commands::progress::Progress;
 use crate::streams::print_error;
 
@@ -158,7 +159,7 @@ impl Reader {
             self.has_missed |= item.is_none();
             if item.is_some() {
                 self.last_misses.clear();
-            } else if self.last_misses.len() < BATCH_COUNT {
+            } else if self.last_misses.len() < LAST_MISSES_MAX {
                 self.last_misses.push(listed.ends_at.unwrap_or(u64::MAX));
             }
         }
@@ -166,7 +167,7 @@ impl Reader {
         Ok(listed.into_iter().zip(items).filter_map(|(listed, it)| Some((listed, it?))).collect())
     }
 
-    /// The cas unique under each of at most [`BATCH_COUNT`] keys: 0 in a Redis, `None` for no item.
+    /// The cas unique under each key of one batch: 0 in a Redis, `None` for no item.
     pub(super) fn look(&mut self, keys: &[&[u8]]) -> anyhow::Result<Vec<Option<u64>>> {
         Ok(match &mut self.source {
             Kind::Memcached(server) => {
@@ -184,15 +185,16 @@ pub(super) fn for_each_batch(
     len_max: usize,
     mut take: impl FnMut(Vec<ListedItem>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let (mut ranking, mut batch, mut room) = (Ranking::new(&spool.idle_counts), vec![], len_max);
+    let (mut ranking, mut batch) = (Ranking::new(&spool.idle_counts), vec![]);
+    let (mut room, mut len_left) = (Room::BATCH, len_max);
     spool.for_each(|item| {
         if eighths.contains(&ranking.eighth(item.idle_s)) {
             let len = if item.len == 0 { UNKNOWN_LEN } else { item.len };
-            if batch.len() == BATCH_COUNT || room < len && !batch.is_empty() {
+            if (!room.fits(&item.key) || len_left < len) && !batch.is_empty() {
                 take(std::mem::take(&mut batch))?;
-                room = len_max;
+                (room, len_left) = (Room::BATCH, len_max);
             }
-            room = room.saturating_sub(len);
+            (room, len_left) = (room.without(&item.key), len_left.saturating_sub(len));
             batch.push(item);
         }
         Ok(())
@@ -203,6 +205,7 @@ pub(super) fn for_each_batch(
 pub(super) const EMPTIED: &str = "the source was flushed or restarted during the copy";
 /// Where flushes are not counted: ordinary deletes do not hit this many listed items in a row.
 const MISSES_OF_A_FLUSH: usize = 32;
+const LAST_MISSES_MAX: usize = 500;
 /// The assumed size of an item whose server does not tell it.
 const UNKNOWN_LEN: usize = 16 * 1024;
 
@@ -227,7 +230,7 @@ mod tests {
     #[test]
     fn batches_are_bounded_and_complete() {
         assert_eq!(batch_counts(&[10, BATCH_LEN, BATCH_LEN + 1, 1, 2]), [1, 1, 1, 2]);
-        assert_eq!(batch_counts(&[1; BATCH_COUNT + 1]), [BATCH_COUNT, 1]);
+        assert_eq!(batch_counts(&[1; 2001]), [2000, 1]);
         assert_eq!(batch_counts(&[0; 65]), [64, 1]);
         assert!(batch_counts(&[]).is_empty());
     }

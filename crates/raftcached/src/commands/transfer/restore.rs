@@ -15,12 +15,13 @@ use anyhow::{Context as _, ensure};
 use self::logouts::Logouts;
 use self::samples::Samples;
 use super::access::Target;
+use super::batch::Room;
 use super::disk::GuardedFile;
 use super::file::{self, Contents, Reader};
 use super::pace::Pace;
 use super::server::{Condition, Server, Stored};
 use super::tally::Tally;
-use super::{BATCH_COUNT, Item, now};
+use super::{Item, now};
 use crate::commands::progress::{Progress, catch_termination, is_interrupted, signal_status};
 use crate::streams::{print_error, print_line};
 
@@ -157,9 +158,10 @@ impl Restore {
         progress: &mut Progress,
     ) -> anyhow::Result<()> {
         let (mut places, mut batch, mut len) = (Vec::new(), Vec::new(), 0);
+        let mut room = Room::BATCH;
         for place in 0.. {
             let next = reader.next()?.filter(|_| !is_interrupted());
-            if next.is_none() || BATCH_COUNT <= batch.len() || WRITE_LEN <= len {
+            if next.as_ref().is_none_or(|item| !room.fits(&item.key)) || WRITE_LEN <= len {
                 progress.add(batch.len());
                 self.store(&places, &batch).with_context(|| {
                     let stored = self.tally.stored;
@@ -167,7 +169,7 @@ impl Restore {
                         "stopped after {stored} items; to restore the others, run the command again"
                     )
                 })?;
-                (places, batch, len) = (Vec::new(), Vec::new(), 0);
+                (places, batch, len, room) = (Vec::new(), Vec::new(), 0, Room::BATCH);
             }
             match next {
                 None => break,
@@ -177,7 +179,7 @@ impl Restore {
                     progress.add(1);
                 }
                 Some(item) => {
-                    len += item.value.len();
+                    (len, room) = (len + item.value.len(), room.without(&item.key));
                     places.push(place);
                     batch.push(item);
                 }

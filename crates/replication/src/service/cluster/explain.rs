@@ -92,7 +92,12 @@ async fn endings_here(
         let [at_ms, known_since_ms] = [at, known_since].map(|time| time.unwrap_or_default().0);
         pb::Ending { at_ms, known_since_ms, is_returned }
     };
-    Ok(keys.iter().map(ending).collect())
+    let mut endings = Vec::with_capacity(keys.len());
+    for keys in keys.chunks(KEYS_PER_TURN) {
+        endings.extend(keys.iter().map(ending));
+        tokio::task::yield_now().await;
+    }
+    Ok(endings)
 }
 
 /// Follows the rules of a read, because a replica that is behind would name an earlier removal.
@@ -165,3 +170,6 @@ fn event(members: &Members, Removal { at, by, .. }: Removal) -> KeyEvent {
     };
     KeyEvent { at_ms: at.0, endpoint: name, address: address.map(|it| it.to_string()) }
 }
+
+/// The reads of agents share this thread, and run after each lookup of so many histories.
+const KEYS_PER_TURN: usize = 250;

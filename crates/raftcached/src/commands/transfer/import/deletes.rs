@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use engine::Database;
 
 use super::copies::{Copies, Record, State};
+use crate::commands::transfer::batch::Room;
 use crate::commands::transfer::cluster::Cluster;
 use crate::commands::transfer::events::Events;
 use crate::commands::transfer::listing::Stats;
 use crate::commands::transfer::reader::Reader;
-use crate::commands::transfer::{BATCH_COUNT, Item, now};
+use crate::commands::transfer::{Item, now};
 use crate::streams::print_error;
 
 /// The facts about the time in which items have left the source.
@@ -66,7 +67,7 @@ impl Copies {
         let unlisted =
             self.records.iter().filter(|(_, it)| it.seen_in != self.round && !it.is_gone);
         let mut gone = Vec::new();
-        for batch in unlisted.collect::<Vec<_>>().chunks(BATCH_COUNT) {
+        for batch in Room::BATCH.split(&unlisted.collect::<Vec<_>>(), |(key, _)| key) {
             // A listing can miss an item that is being written.
             let found = reader.look(&batch.iter().map(|(key, _)| &key[..]).collect::<Vec<_>>())?;
             let missing = batch.iter().zip(found).filter(|(_, found)| found.is_none());
@@ -135,7 +136,7 @@ impl Copies {
             (record.is_gone, record.state) = (true, state);
         }
         self.records.retain(|_, record| !(record.is_gone && record.may_end_by(now())));
-        for batch in deletes.chunks(BATCH_COUNT) {
+        for batch in Room::BATCH.split(&deletes, |(key, _)| key) {
             cluster.retry(|server| server.delete(batch))?;
         }
         for (doubt, count) in doubts {

@@ -6,6 +6,7 @@ use protocol::client::{Dialect, number};
 
 use super::Server;
 use crate::commands::transfer::Item;
+use crate::commands::transfer::batch::Room;
 
 /// Tells the sessions of a cluster by their keys.
 #[derive(Debug, Clone, Default)]
@@ -56,7 +57,7 @@ impl Server {
     /// for together, all get the shortest history.
     pub(crate) fn endings(&mut self, keys: &[&[u8]]) -> anyhow::Result<Vec<Ending>> {
         let mut all = Vec::new();
-        for keys in keys.chunks(protocol::ENDED_KEYS_MAX) {
+        for keys in Room::ENDED.split(keys, |key| key) {
             let (mut request, mut endings) = (Vec::new(), vec![Ending::default(); keys.len()]);
             Dialect::put_ended(keys, &mut request);
             self.send(&request)?;
