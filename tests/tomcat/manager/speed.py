@@ -68,8 +68,9 @@ def store_time(site: Site) -> str:
 
 def cpu_ns(tomcat: Tomcat) -> dict[str, int]:
     """The CPU time of each thread, with the garbage collector, but without the compilers."""
-    times = {}
-    for task in pathlib.Path(f"/proc/{tomcat.process.child.pid}/task").iterdir():
+    times, child = {}, tomcat.process.child
+    assert child is not None
+    for task in pathlib.Path(f"/proc/{child.pid}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             if "Compiler" not in (task / "comm").read_text():
                 times[task.name] = int((task / "schedstat").read_text().split()[0])
