@@ -122,7 +122,6 @@ def check_manifests() -> None:
     cases: dict[str, Manifest] = {
         "": {},
         "sessions": {
-            "sessionReserve": "50%",
             "priorityClassName": "raftcached",
             "agentTolerations": [{"operator": "Exists"}],
         },
@@ -131,6 +130,9 @@ def check_manifests() -> None:
     }
     for variants, values in cases.items():
         expect(f"{values} is as the manifests", from_manifests(variants), render(values))
+    variable = json.dumps({"name": "RAFTCACHED_SESSION_RESERVE", "value": "50%"})
+    has_reserve = variable in json.dumps(render({"sessionReserve": "50%"}))
+    REPORT.check("chart: sessionReserve reaches the nodes", has_reserve, variable)
 
 
 def check_unstated() -> None:
