@@ -160,7 +160,9 @@ def test_passwords_host_names_and_sockets_work(site: Site, framework: str) -> No
     site.agent("-s", home / "socket", "-a", "777")
     # This agent needs no password, and must not keep one.
     other = site.server(framework, address=f"unix://{home}/socket", options="user=a&password=b")
-    same((user.do("", other)["user"], ask(site, "mg auth")), ("ann", "EN"))
+    ask(site, "set auth 0 0 4\r\nmine")
+    same((user.do("", other)["user"], ask(site, "mg raftcached:login")), ("ann", "EN"))
+    same(ask(site, "mg auth v"), "VA 4\r\nmine")
     mistakes = [
         (address, "", 503, "add `password_file`"),
         (address, "user=shop&password=x", 503, "check the name"),

@@ -11,12 +11,17 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator
 
+import balancer
 import contract
 import crawler
 import locks
+import neighbours
+import old_files
 import outages
 import phpmyadmin
 import plain
+import rotations
+import roundcube
 import situations
 from cluster import Report
 from servers import IS_QUICK, PREFIXES, Site
@@ -24,7 +29,8 @@ from servers import IS_QUICK, PREFIXES, Site
 
 def cases() -> Iterator[tuple[str, Callable[..., None], list[str]]]:
     """The topic, the function and its arguments after the site."""
-    for module in (contract, plain, locks, situations, outages, phpmyadmin, crawler):
+    modules = [contract, plain, locks, rotations, old_files, neighbours, balancer, situations]
+    for module in (*modules, outages, phpmyadmin, roundcube, crawler):
         for name, test in vars(module).items():
             if name.startswith("test_" if IS_QUICK else ("test_", "full_test_")):
                 if "framework" in inspect.signature(test).parameters:

@@ -1,6 +1,10 @@
 """The ways in which plain PHP pages use their session and end."""
 
+import os
+import re
 import socket
+import subprocess
+import urllib.request
 
 from cluster import HOST, free_ports
 from servers import TIMEOUT_S, Site
@@ -16,6 +20,7 @@ def test_each_page_leaves_what_it_leaves_in_a_file(site: Site) -> None:
     scripts += ["logout,start,add:b", "rotate,abort", "rotate,flush,add:b", "close,add:b", "trim"]
     scripts += ["redirect,exit", "rotate,throw", "abort,start,add:b", "&start[lazy_write]=0"]
     scripts += ["&start[read_and_close]=1", "rotate&start[use_strict_mode]=0"]
+    scripts += ["callback", "callback,exit", "callback,trim,print:2000000"]
     servers = site.server("php", options="lock_ttl=999&lock_wait=20"), site.server("php", "files")
     for steps in scripts:
         users = [Shopper(server) for server in servers]
@@ -40,7 +45,10 @@ def test_a_failed_save_is_never_a_success(site: Site) -> None:
 def test_streamed_output_follows_the_save(site: Site) -> None:
     for ini in BUFFERS:
         user = Shopper(site.server("php", ini=ini))
-        for item, steps in (("tea", "print:1,flush"), ("milk", "close,print:9000,flush")):
+        streams = {"tea": "print:1,flush", "milk": "close,print:9000,flush"}
+        # More than PHP's own buffer leaves without `ob_flush`.
+        streams["honey"] = "close,print:20000"
+        for item, steps in streams.items():
             with (
                 socket.create_server((HOST, 0)) as backend,
                 socket.create_connection((HOST, user.server.port), TIMEOUT_S) as tab,
@@ -50,6 +58,44 @@ def test_streamed_output_follows_the_save(site: Site) -> None:
                 tab.sendall(f"{line}\r\nCookie: {cookies}\r\n\r\n".encode())
                 assert b" 200 " in tab.recv(100)
                 assert item in ask(site, f"mg {user.key} v")
+
+
+def test_an_emptied_session_stays_empty_without_locks(site: Site) -> None:
+    server = site.server("php", options="locking=0")
+    for steps in ("add:tea", "rotate", "copy"):
+        user = Shopper(server)
+        slow = user.slow(f"wait,{steps}")
+        user.do("empty")
+        same((steps, slow.finish()[0], user.do()["user"]), (steps, 500, None))
+
+
+def test_a_cookie_from_before_a_logout_opens_no_later_login(site: Site) -> None:
+    server = site.server("php", ini="session.use_strict_mode = 0")
+    for mode in ("", ",resend&start[use_strict_mode]=0"):
+        user = Shopper(server)
+        thief = user.twin()
+        user.do("logout")
+        shown_id = user.do(f"set:user:bob,id{mode}")["id"]
+        same((user.do(mode)["user"], thief.do(mode)["user"]), ("bob", None))
+        assert mode or shown_id == user.id
+
+
+def test_an_upload_with_a_progress_field_keeps_the_login(site: Site) -> None:
+    """Uses PHP's default. Only the releases in which that is on allow a handler beside it."""
+    php = os.environ.get("PHP_CGI", "php").removesuffix("-cgi")
+    name = "session.upload_progress.enabled"
+    default = subprocess.check_output([php, "-n", "-r", f"echo ini_get('{name}');"], text=True)
+    ini = f"{name} = {default}"
+    user = Shopper(site.server("php", ini=ini))
+    part = '--x\r\nContent-Disposition: form-data; name="{}"{}\r\n\r\ntea\r\n'
+    body = part.format("PHP_SESSION_UPLOAD_PROGRESS", "") + part.format("f", '; filename="f"')
+    headers = {"Cookie": f"{COOKIE}={user.id}", "Content-Type": "multipart/form-data; boundary=x"}
+    url = f"http://{HOST}:{user.server.port}/?do=add:tea"
+    upload = urllib.request.Request(url, f"{body}--x--\r\n".encode(), headers)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(upload) as reply:
+        same(shown((reply.status, reply.read().decode()))["user"], "ann")
+        cookies = re.findall(rf"{COOKIE}=([^;]*)", str(reply.headers))
+    same((set(cookies) - {user.id}, user.do()["cart"]), (set(), ["tea"]))
 
 
 def test_an_expired_lock_overwrites_and_releases_nothing(site: Site) -> None:

@@ -53,7 +53,7 @@ find_last_release() {
 sites() {
     if [ -z "${QUICK-}" ]; then
         "$root/tests/run" --install dbconfig-no-thanks phpmyadmin mariadb-server-core \
-            mariadb-client-core
+            mariadb-client-core roundcube-core roundcube-sqlite3
         find_last_release
     fi
     play "$@"
@@ -78,7 +78,7 @@ versions() {
     for version in 7.4 8.5; do
         echo "PHP $version"
         cached "$installed/$version" install_php "$here/run.sh"
-        QUICK=1 PHP_CGI="$installed/$version/bin/php-cgi" play "(/php|plain) .*${1-}" || status=1
+        QUICK=1 PHP_CGI="$installed/$version/bin/php-cgi" play "(/php|plain|neighbours) .*${1-}" || status=1
     done
     echo "Symfony and Laravel of Debian 13"
     cached "$installed/trixie" install_frameworks "$here/run.sh"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -140,6 +141,12 @@ class Server:
         assert self.php.child is not None
         self.php.child.send_signal(signal.SIGUSR2)
         wait_until("PHP-FPM reloads", lambda: log.read_bytes().count(ready) > count, TIMEOUT_S)
+
+    def is_file_awaited(self, session: str) -> bool:
+        """Whether any process waits for the lock of this server's file of a session."""
+        locks = pathlib.Path("/proc/locks").read_text()
+        files = self.home.glob(f"var/**/sess_{session}")
+        return any(re.search(rf"->.*:{file.stat().st_ino} ", locks) for file in files)
 
     def wait_logged(self, text: str) -> None:
         log = self.php.log

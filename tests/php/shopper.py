@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import concurrent.futures
+import copy
 import json
 import os
-import pathlib
 import re
 import signal
 import socket
@@ -81,6 +81,23 @@ class Shopper(Browser):
         page.wait_loaded()
         return page
 
+    def twin(self) -> Shopper:
+        """The same user, for a request whose response the browser drops."""
+        twin = copy.copy(self)
+        twin.cookies = dict(self.cookies)
+        return twin
+
+    def overtaken_by(self, first: SlowPage, steps: str, server: Server) -> Page:
+        """Opens a page while `first` runs, and runs its steps after `first` has ended."""
+        if server.framework == "laravel":
+            second = SlowPage(self, server.port, f"/?do=wait,{steps}")
+            second.wait_loaded()
+            first.finish()
+            return second.finish()
+        tab = self.beside(steps, server)
+        first.finish()
+        return tab.result()
+
     def beside(self, steps: str, server: Server) -> concurrent.futures.Future[Page]:
         """Returns when the page has ended, or waits for a lock."""
         session, commands = self.id, []
@@ -93,9 +110,7 @@ class Shopper(Browser):
                 commands.extend(server.proxy.take().commands)
                 lock = rf"m[gs] \S+(lock\.|session:){session} "
                 return sum(bool(re.match(lock, command)) for command in commands) > 1
-            locks = pathlib.Path("/proc/locks").read_text()
-            files = server.home.glob(f"var/**/sess_{session}")
-            return any(re.search(rf"->.*:{file.stat().st_ino} ", locks) for file in files)
+            return server.is_file_awaited(session)
 
         wait_until("the page ends or waits", lambda: tab.done() or waits(), TIMEOUT_S)
         return tab

@@ -87,6 +87,19 @@ def a_page_beside_a_slow_login(user: Shopper, other: Server) -> Outcome:
     return judge(tab.id == old and user.do()["user"] == "bob", *pages)
 
 
+def a_double_click_on_the_login(user: Shopper, other: Server) -> Outcome:
+    """The browser drops the first response, and the form's token is only in the old session."""
+    user.do("set:token:t")
+    first = user.twin().slow("wait,submit:bob")
+    second = user.overtaken_by(first, "submit:bob", other)
+    return judge(user.do()["user"] == "bob", second)
+
+
+def a_read_beside_a_rotation(user: Shopper, other: Server) -> Outcome:
+    page = user.overtaken_by(user.slow("wait,rotate"), "", other)
+    return judge(page[0] != 200 or shown(page)["user"] == "ann", page)
+
+
 def a_page_after_a_crashed_page(user: Shopper, other: Server) -> Outcome:
     assert user.page("throw")[0] == 500
     page = user.page("", other)
@@ -113,6 +126,8 @@ SITUATIONS = (
     a_logout_beside_a_slow_change,
     a_login_beside_a_slow_change,
     a_page_beside_a_slow_login,
+    a_double_click_on_the_login,
+    a_read_beside_a_rotation,
     a_page_after_a_crashed_page,
     a_session_of_4_megabytes,
 )

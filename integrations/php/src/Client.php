@@ -12,6 +12,8 @@ namespace Raftcached\Session;
 final class Client implements Pipeline
 {
     private const OUTCOME_UNKNOWN = 'SERVER_ERROR timed out, outcome unknown';
+    /** With the exptime -1, a server that needs no password keeps none as an item. */
+    private const LOGIN = 'set raftcached:login 0 -1 ';
     private const RETRY_PAUSE_US = 50000;
 
     private Options $options;
@@ -109,8 +111,7 @@ final class Client implements Pipeline
         $this->idle = null;
         $credentials = $this->options->credentials;
         $secret = $isNew && $credentials !== null ? $credentials->reveal() : null;
-        // With the exptime -1, a server that needs no password keeps none as an item.
-        $login = $secret === null ? '' : 'set auth 0 -1 ' . strlen($secret) . "\r\n$secret\r\n";
+        $login = $secret === null ? '' : self::LOGIN . strlen($secret) . "\r\n$secret\r\n";
         $connection->send(new Secret($login . implode("\r\n", $commands) . "\r\n"));
         $reply = $secret === null ? null : $connection->receive();
         $isClean = true;

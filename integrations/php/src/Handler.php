@@ -27,6 +27,11 @@ final class Handler extends NativeHandler
                 . 'and register the handler before session_start and any output'
             );
         }
+        // `load` refuses an unknown cookie anyway, but only PHP can change `session_id()` too.
+        if (function_exists('ini_set')) {
+            ini_set('session.use_strict_mode', '1');
+        }
+        self::undoUploadProgress();
         header_register_callback(fn () => $handler->beforeHeaders());
         PageEnd::schedule(fn () => $handler->finish());
         return $handler;
@@ -61,6 +66,16 @@ final class Handler extends NativeHandler
         $this->showFailure();
     }
 
+    /** PHP records an upload's progress before any script, and its files handler changes the ID. */
+    private static function undoUploadProgress(): void
+    {
+        $id = Cookie::received();
+        if ($id !== null && isset($_POST[(string) ini_get('session.upload_progress.name')])) {
+            Cookie::filter(static fn (): bool => false);
+            session_id($id);
+        }
+    }
+
     private function beforeHeaders(): void
     {
         if ($this->isOpen && session_status() === PHP_SESSION_ACTIVE) {
@@ -83,6 +98,7 @@ final class Handler extends NativeHandler
     {
         try {
             if ($this->isOpen) {
+                OutputBuffer::runCallbacks();
                 session_write_close();
             }
         } finally {

@@ -72,13 +72,14 @@ final class Lock
     /**
      * Like `acquireBefore`, but waits for the lock first.
      *
+     * @param \Closure $onNewRival runs whenever the lock has passed to yet another page
      * @return Reply[] the replies to `$reads`
      */
-    public function awaitBefore(string ...$reads): array
+    public function awaitBefore(\Closure $onNewRival, string ...$reads): array
     {
         $deadline = new Deadline($this->waitS);
         do {
-            $this->waitUntilFree($deadline);
+            $this->waitUntilFree($deadline, $onNewRival);
             $replies = $this->attempt($reads);
         } while (!$this->isAcquired());
         return $replies;
@@ -131,7 +132,7 @@ final class Lock
     }
 
     /** Polls with reads, because even a refused attempt costs the cluster a log entry. */
-    private function waitUntilFree(Deadline $deadline): void
+    private function waitUntilFree(Deadline $deadline, \Closure $onNewRival): void
     {
         $rival = null;
         $waitedUs = 0;
@@ -143,6 +144,9 @@ final class Lock
             $this->pauseUs = min(2 * $this->pauseUs, $limitUs, self::PAUSE_MAX_US);
             if ($rival === null) {
                 return;
+            }
+            if ($rival !== $previous) {
+                $onNewRival();
             }
         }
         throw new StoreException(

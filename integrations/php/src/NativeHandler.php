@@ -10,18 +10,20 @@ namespace Raftcached\Session;
  * PHP makes these calls, and omits the remaining ones after any exception:
  *
  *     session_start          open, validateId (in strict mode), read; destroy if undecodable
- *     session_write_close    write or updateTimestamp, close
+ *     session_write_close    write, close
  *     session_regenerate_id  destroy or write, close, open, validateId, read
  *     session_destroy        destroy, close
  *     session_reset          open, validateId, read
  *
  * Their parameters have no declared types, because the interfaces of PHP 7.4 have none.
  *
+ * If the application registers its own handler, PHP may keep our optional methods in place of
+ * those that it lacks. They must then do what PHP does without them, so there is no
+ * `updateTimestamp`, without which PHP calls `write`.
+ *
  * @internal
  */
-abstract class NativeHandler implements
-    \SessionHandlerInterface,
-    \SessionUpdateTimestampHandlerInterface
+abstract class NativeHandler implements \SessionHandlerInterface, \SessionIdInterface
 {
     private const REGENERATE = 'session_regenerate_id';
 
@@ -36,6 +38,8 @@ abstract class NativeHandler implements
     private ?Options $options = null;
     private ?Client $client = null;
     private bool $hasStarted = false;
+    /** Whether PHP has called `open`, and not yet `read`. */
+    private bool $isStarting = false;
     /** A failure at a point where PHP allows no exception. */
     private ?StoreException $postponed = null;
     /** The ID that this page created for a visitor without a cookie. */
@@ -77,7 +81,14 @@ abstract class NativeHandler implements
             $this->abandon();
             $this->postponed = null;
         }
+        $this->isStarting = true;
         return true;
+    }
+
+    // phpcs:ignore PSR1.Methods.CamelCapsMethodName
+    public function create_sid(): string
+    {
+        return (string) session_create_id();
     }
 
     /** @param string $id */
@@ -87,7 +98,7 @@ abstract class NativeHandler implements
             // PHP asks whether a random ID is taken, which `add` will find out.
             return false;
         }
-        if ($this->isOpen) {
+        if ($this->isOpen || !$this->isStarting) {
             return true;
         }
         try {
@@ -106,6 +117,7 @@ abstract class NativeHandler implements
     /** @param string $id */
     public function read($id): string
     {
+        $this->isStarting = false;
         // A balancer repeats a page after a 503, which is safe only before the page has done work.
         $this->guard($this->hasStarted ? 500 : 503, function () use ($id): void {
             if (!$this->isOpen && $this->load($id) === null) {
@@ -129,15 +141,6 @@ abstract class NativeHandler implements
         $this->guard(500, fn () => $this->save($data, true));
         $this->isOpen = false;
         return true;
-    }
-
-    /**
-     * @param string $id
-     * @param string $data
-     */
-    public function updateTimestamp($id, $data): bool
-    {
-        return $this->write($id, $data);
     }
 
     /** @param string $id */
@@ -229,7 +232,8 @@ abstract class NativeHandler implements
             // Once the new ID is stored, the old one may be gone.
             return isset($this->successors[$value]) && $this->successors[$value]->exists();
         }
-        return $this->session === null || !$this->session->hasEnded();
+        return !isset($this->substitutes[$value])
+            && ($this->session === null || !$this->session->hasEnded());
     }
 
     protected function filterCookies(): void
@@ -275,7 +279,7 @@ abstract class NativeHandler implements
         $previous = $this->session;
         $session = $previous !== null && $previous->id === $id ? $previous : $this->create($id);
         if ($caller->name === self::REGENERATE && $previous !== null) {
-            $session->succeed($previous);
+            $session->succeed($previous, static fn (): array => $_SESSION ?? []);
             $this->successors[$id] = $session;
         }
         $this->session = $session;
@@ -288,8 +292,8 @@ abstract class NativeHandler implements
             $this->abandon();
             return null;
         }
-        if ($session->isNew() && !$this->options()->isLocking && $id === Cookie::received()) {
-            // After a logout, a slow page would overwrite the new item with the old login.
+        if ($session->isNew() && $id === Cookie::received()) {
+            // Otherwise, a copy of the cookie from before a logout would open the next login.
             $this->abandon();
             return null;
         }

@@ -8,8 +8,8 @@ namespace Raftcached\Session;
 final class Options
 {
     private const NAMES = [
-        'buffer', 'first_ttl', 'lock_ttl', 'lock_wait', 'locking', 'login_key', 'password',
-        'password_file', 'prefix', 'retry', 'timeout', 'user',
+        'buffer', 'first_ttl', 'lock_ttl', 'lock_wait', 'locking', 'login_key', 'old_files',
+        'password', 'password_file', 'prefix', 'retry', 'timeout', 'user',
     ];
     private const DAY_S = 86400;
     private const KEY_LEN_MAX = 250;
@@ -31,13 +31,20 @@ final class Options
     public int $firstTtlS;
     public ?string $loginKey;
     public int $bufferLen;
+    public ?OldFiles $oldFiles;
 
     /** @var array<string, string> */
     private array $given = [];
 
-    /** @throws \InvalidArgumentException with a message that never contains the password */
-    public function __construct(string $address, string $defaultPrefix)
-    {
+    /**
+     * @param string $filePrefix what precedes the ID in the names of `old_files`
+     * @throws \InvalidArgumentException with a message that never contains the password
+     */
+    public function __construct(
+        string $address,
+        string $defaultPrefix,
+        string $filePrefix = 'sess_'
+    ) {
         $parts = explode('?', trim(Secret::take($address)->reveal()), 2);
         $this->endpoint = self::parseEndpoint(new Secret($parts[0]));
         $this->parseQuery(new Secret($parts[1] ?? ''));
@@ -56,6 +63,7 @@ final class Options
         $this->firstTtlS = $this->number('first_ttl', 0, 0, self::DAY_S);
         $this->loginKey = $this->given['login_key'] ?? null;
         $this->bufferLen = $this->number('buffer', 1 << 20, 0, 64 << 20);
+        $this->oldFiles = $this->findOldFiles($filePrefix);
         unset($this->given['password']);
     }
 
@@ -115,6 +123,20 @@ final class Options
             throw self::invalid("`$name` is `$text`: give a whole number from $min to $max");
         }
         return (int) $text;
+    }
+
+    private function findOldFiles(string $namePrefix): ?OldFiles
+    {
+        if (!isset($this->given['old_files'])) {
+            return null;
+        }
+        $files = new OldFiles($this->given['old_files'], $namePrefix);
+        $path = $files->directory;
+        // The dot needs the permission to search the directory.
+        if ($path === '' || strpos($path, "\0") !== false || !is_dir("$path/.")) {
+            throw self::invalid("`old_files` is `$path`: name a directory that PHP can enter");
+        }
+        return $files;
     }
 
     private function readCredentials(): ?Secret

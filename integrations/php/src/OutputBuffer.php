@@ -14,30 +14,40 @@ namespace Raftcached\Session;
  */
 final class OutputBuffer
 {
-    /** The size of a buffer that the page would not have without us. */
-    private ?int $addedLen = null;
+    /** The size of our buffer, while it is in place. */
+    private ?int $heldLen = null;
+    /** The size of the buffer that ours replaces, if any. */
+    private ?int $replacedLen = null;
 
-    public function hold(int $len): void
+    /** Ends the buffers with callbacks of the application, which may still change the session. */
+    public static function runCallbacks(): void
     {
-        if ($len === 0 || PHP_SAPI === 'cli') {
-            return;
-        }
-        $presentLen = self::soleBufferLen();
-        if (ob_get_level() === 0) {
-            ob_start(null, $len);
-            $this->addedLen = $len;
-        } elseif ($presentLen !== null && $presentLen > 0 && $presentLen < $len) {
-            $output = (string) ob_get_clean();
-            ob_start(null, $len);
-            echo $output;
+        $hasCallback = static fn (array $status): bool => $status['type'] !== 0;
+        while (
+            array_filter(ob_get_status(true), $hasCallback) !== []
+            && (ob_get_status()['flags'] & PHP_OUTPUT_HANDLER_REMOVABLE) !== 0
+        ) {
+            ob_end_flush();
         }
     }
 
+    public function hold(int $len): void
+    {
+        $presentLen = self::soleBufferLen();
+        $isSmaller = $presentLen !== null && $presentLen > 0 && $presentLen < $len;
+        if ($len > 0 && PHP_SAPI !== 'cli' && (ob_get_level() === 0 || $isSmaller)) {
+            self::resize($len);
+            $this->heldLen = $len;
+            $this->replacedLen = $presentLen;
+        }
+    }
+
+    /** Gives the page the buffer that it would have without us. */
     public function release(): void
     {
-        if ($this->addedLen !== null && $this->addedLen === self::soleBufferLen()) {
-            $this->addedLen = null;
-            ob_end_flush();
+        if ($this->heldLen !== null && $this->heldLen === self::soleBufferLen()) {
+            $this->heldLen = null;
+            self::resize($this->replacedLen);
         }
     }
 
@@ -52,6 +62,16 @@ final class OutputBuffer
             header_remove('Content-Length');
             header_remove('Content-Encoding');
         }
+    }
+
+    /** @param int|null $len null for no buffer */
+    private static function resize(?int $len): void
+    {
+        $output = ob_get_level() === 0 ? '' : (string) ob_get_clean();
+        if ($len !== null) {
+            ob_start(null, $len);
+        }
+        echo $output;
     }
 
     /** The size of the buffer, 0 if unlimited, provided that there is just one, and a plain one. */

@@ -10,6 +10,9 @@ namespace Raftcached\Session;
  * 1. Only `EN` is a miss.
  * 2. An item is created with `add` and changed with `cas`, so a deleted session never returns.
  * 3. A new ID is stored before the old one is deleted, so a failed login keeps the old session.
+ * 4. A page that another page's rotation has overtaken goes on with what it has read, and stores
+ *    nothing under the old ID. It may rotate too if it arrives at the same entries, as the second
+ *    request of a double click does. With other entries, it could undo a logout.
  *
  * @internal
  */
@@ -17,12 +20,17 @@ final class StoredSession
 {
     /** Each conflict means that another page of the same user has saved meanwhile. */
     private const CONFLICT_COUNT_MAX = 100;
+    /** Many applications log out in this way, which even a page without a lock must not undo. */
+    private const EMPTIED = 'another page has emptied the session meanwhile';
+    private const MOVED = 'another page has changed the ID of the session meanwhile';
 
     public string $id;
 
     private Pipeline $pipeline;
     private string $key;
     private Lock $lock;
+    private Rotations $rotations;
+    private ?OldFiles $oldFiles;
     /** Whether a conflict fails the save. Otherwise the last write wins. */
     private bool $isExclusive = false;
     /** The data that this page last read or wrote, if any. */
@@ -30,11 +38,16 @@ final class StoredSession
     /** Unknown after a write, because `add` and `cas` do not return it. */
     private ?string $casUnique = null;
     private ?Deadline $expiry = null;
-    /** Whether the item existed while this page waited for a lock. */
-    private bool $wasSeen = false;
+    /** The item as this page last saw it while it waited for a lock. */
+    private ?Reply $glimpse = null;
     private bool $hasEnded = false;
+    /** Whether the session has ended by a rotation, before which it had `$data`. */
+    private bool $isOvertaken = false;
+    private bool $wasEmptied = false;
     private bool $isDeletionDue = false;
     private ?StoredSession $predecessor = null;
+    /** Returns the session's entries as the application has them now. */
+    private ?\Closure $entries = null;
 
     public function __construct(Pipeline $pipeline, Options $options, string $id)
     {
@@ -48,11 +61,13 @@ final class StoredSession
         $this->key = $options->prefix . $id;
         $lockKey = $options->lockKey($id);
         $this->lock = new Lock($pipeline, $lockKey, $options->lockTtlS, $options->lockWaitS);
+        $this->rotations = new Rotations($pipeline);
+        $this->oldFiles = $options->oldFiles;
     }
 
     public function data(): string
     {
-        return $this->hasEnded ? '' : $this->data ?? '';
+        return $this->hasEnded && !$this->isOvertaken ? '' : $this->data ?? '';
     }
 
     public function exists(): bool
@@ -75,14 +90,15 @@ final class StoredSession
     public function load(Lifetime $lifetime, bool $locks): void
     {
         $this->isExclusive = $locks;
+        $this->adoptOldFile($lifetime);
         $read = "mg $this->key v c t f";
         $reply = $locks ? $this->lockAndRead($read) : $this->pipeline->run($read)[0];
         if ($reply->expect('VA', 'EN') === 'EN') {
-            // After waiting for a login, a plain miss would replace the cookie of that login.
-            $this->hasEnded = $this->hasEnded || $this->wasSeen || $this->data !== null;
+            $this->noteMiss();
             return;
         }
-        $this->data = Codec::decode($reply->value, (int) $reply->flag('f'));
+        $this->glimpse = null;
+        $this->data = self::decode($reply);
         $this->casUnique = $reply->flag('c');
         if ($this->casUnique === '0') {
             throw new StoreException('the session store has no cas uniques: start it without -C');
@@ -96,13 +112,18 @@ final class StoredSession
     /** Lets `load` notice that the session has ended while the page waited for another lock. */
     public function watch(): void
     {
-        $this->wasSeen = $this->isInStore();
+        $this->noteGlimpse($this->pipeline->run("mg $this->key v f")[0]);
     }
 
-    /** Makes this session the continuation of `$old` under a new ID. */
-    public function succeed(self $old): void
+    /**
+     * Makes this session the continuation of `$old` under a new ID.
+     *
+     * @param \Closure(): mixed[] $entries
+     */
+    public function succeed(self $old, \Closure $entries): void
     {
         $this->predecessor = $old;
+        $this->entries = $entries;
     }
 
     /** Has the item deleted as soon as its successor is stored. */
@@ -124,7 +145,7 @@ final class StoredSession
         } elseif ($isFinal) {
             $this->close($lifetime);
         }
-        if (!$this->retirePredecessor()) {
+        if (!$this->retirePredecessor($this)) {
             // A new ID must not carry a session past its logout.
             $this->delete();
         }
@@ -136,22 +157,17 @@ final class StoredSession
         $this->lock->releaseAfter([], ...$this->refreshCommands($lifetime, 1.0));
     }
 
-    /** Returns false if somebody else has ended the session since this page read it. */
-    public function delete(): bool
+    public function delete(): void
     {
-        $wasAlive = $this->retirePredecessor();
-        $reply = $this->runAndUnlock("md $this->key");
-        $wasFound = $reply->expect('HD', 'NF') === 'HD' || $reply->isRepeated;
-        $wasAlive = $wasAlive && ($this->data === null || ($wasFound && !$this->hasEnded));
-        $this->hasEnded = true;
-        $this->isDeletionDue = false;
-        return $wasAlive;
+        $this->retirePredecessor(null);
+        $this->deleteLater();
+        $this->retire(null);
     }
 
     /** Leaves a new session unstored, but completes the deletion of its predecessor. */
     public function discard(): void
     {
-        $this->retirePredecessor();
+        $this->retirePredecessor(null);
         $this->lock->releaseAfter();
     }
 
@@ -159,7 +175,9 @@ final class StoredSession
     public function revalidate(): void
     {
         if ($this->exists()) {
-            $this->hasEnded = !$this->isInStore();
+            $reply = $this->pipeline->run("mg $this->key s")[0];
+            $this->hasEnded = $reply->expect('HD', 'EN') === 'EN';
+            $this->wasEmptied = !$this->hasEnded && $reply->flag('s') === '0' && $this->data !== '';
         }
     }
 
@@ -173,16 +191,49 @@ final class StoredSession
         }
     }
 
-    private function isInStore(): bool
+    /** @throws UndecodableException */
+    private static function decode(Reply $reply): string
     {
-        return $this->pipeline->run("mg $this->key")[0]->expect('HD', 'EN') === 'HD';
+        return Codec::decode($reply->value, (int) $reply->flag('f'));
+    }
+
+    private function adoptOldFile(Lifetime $lifetime): void
+    {
+        if ($this->oldFiles === null) {
+            return;
+        }
+        $this->oldFiles->move($this->id, $lifetime, function (string $data) use ($lifetime): void {
+            $add = "add $this->key 0 {$lifetime->exptime()} " . strlen($data) . "\r\n$data";
+            $this->pipeline->run($add)[0]->expect('STORED', 'NOT_STORED');
+        });
     }
 
     private function lockAndRead(string $read): Reply
     {
         $reply = $this->lock->acquireBefore($read)[0];
-        $this->wasSeen = $reply->expect('VA', 'EN') === 'VA';
-        return $this->lock->isAcquired() ? $reply : $this->lock->awaitBefore($read)[0];
+        if ($this->lock->isAcquired()) {
+            return $reply;
+        }
+        $this->noteGlimpse($reply);
+        return $this->lock->awaitBefore(fn () => $this->watch(), $read)[0];
+    }
+
+    private function noteGlimpse(Reply $reply): void
+    {
+        if ($reply->expect('VA', 'EN') === 'VA') {
+            $this->glimpse = $reply;
+        }
+    }
+
+    private function noteMiss(): void
+    {
+        $known = $this->glimpse === null ? $this->data : self::decode($this->glimpse);
+        if ($known !== null) {
+            // After waiting for a login, a plain miss would replace the cookie of that login.
+            $this->hasEnded = true;
+            $this->isOvertaken = $this->rotations->leftBehind($this->key, $known);
+            $this->data = $known;
+        }
     }
 
     private function write(string $data, Lifetime $lifetime, bool $unlocks): void
@@ -210,7 +261,7 @@ final class StoredSession
         $item = "$this->key 0 {$lifetime->exptime()} " . strlen($data);
         $line = $this->casUnique === null ? "add $item" : "cas $item $this->casUnique";
         $command = "$line\r\n$data";
-        $reply = $unlocks ? $this->runAndUnlock($command) : $this->pipeline->run($command)[0];
+        $reply = $unlocks ? $this->runAndUnlock($command)[0] : $this->pipeline->run($command)[0];
         $code = $reply->expect('STORED', 'NOT_STORED', 'EXISTS', 'NOT_FOUND');
         if ($code === 'STORED') {
             return true;
@@ -234,7 +285,7 @@ final class StoredSession
             return null;
         }
         try {
-            $current = Codec::decode($reply->value, (int) $reply->flag('f'));
+            $current = self::decode($reply);
         } catch (UndecodableException $error) {
             throw new StoreException('the session was replaced by an undecodable value', 0, $error);
         }
@@ -247,6 +298,8 @@ final class StoredSession
     {
         if ($current === null) {
             $this->hasEnded = true;
+        } elseif ($current === '' && $this->data() !== '') {
+            throw new StoreException(self::EMPTIED);
         } elseif ($this->isExclusive && $current !== $this->data()) {
             throw new StoreException(
                 'another page changed the session after this page had lost its lock: '
@@ -255,28 +308,81 @@ final class StoredSession
         }
     }
 
-    private function runAndUnlock(string $write): Reply
+    /** @return Reply[] */
+    private function runAndUnlock(string ...$writes): array
     {
         // The lock may be on another shard, and only a read orders the writes of different shards.
         $barrier = $this->lock->isAcquired() ? ["mg $this->key c"] : [];
-        return $this->lock->releaseAfter([$write], ...$barrier)[0];
+        return $this->lock->releaseAfter($writes, ...$barrier);
     }
 
     /** Returns false if somebody else has ended the predecessor. */
-    private function retirePredecessor(): bool
+    private function retirePredecessor(?self $heir): bool
     {
-        $old = $this->predecessor;
-        if ($old === null) {
-            return true;
-        }
-        if ($old->isDeletionDue) {
-            $wasAlive = $old->delete();
-        } else {
-            $old->revalidate();
-            $wasAlive = $old->data === null || !$old->hasEnded;
-        }
+        $isAlive = $this->predecessor === null || $this->predecessor->retire($heir);
         $this->predecessor = null;
-        return $wasAlive;
+        return $isAlive;
+    }
+
+    /**
+     * Deletes the item if that is due. Returns false if somebody else has ended the session.
+     *
+     * @param self|null $heir the session's new ID, which is stored, or null for a logout
+     */
+    private function retire(?self $heir): bool
+    {
+        $isAlive = $this->retirePredecessor($heir);
+        if ($heir !== null) {
+            $this->revalidate();
+            if ($this->wasEmptied && $heir->data() !== '') {
+                self::refuse($heir, self::EMPTIED);
+            }
+        }
+        $wasEnded = $this->hasEnded;
+        if ($this->isDeletionDue) {
+            $wasEnded = !$this->deleteItem($heir) || $wasEnded;
+        }
+        if (!$wasEnded || $this->data === null) {
+            return $isAlive;
+        }
+        $outline = $this->rotations->follow($this->key, $heir->key ?? '');
+        if ($outline === null) {
+            return false;
+        }
+        if ($heir === null || $heir->outline() !== $outline) {
+            self::refuse($heir, self::MOVED);
+        }
+        return $isAlive;
+    }
+
+    /** Returns whether the item was there. */
+    private function deleteItem(?self $heir): bool
+    {
+        $markers = [Rotations::unmark($this->key)];
+        if ($heir !== null && $heir->data() !== '' && !$this->hasEnded) {
+            $markers = Rotations::mark($this->key, $this->data(), $heir->key, $heir->outline());
+        }
+        $reply = $this->runAndUnlock(...[...$markers, "md $this->key"])[count($markers)];
+        $wasFound = $reply->expect('HD', 'NF') === 'HD' || $reply->isRepeated;
+        $this->hasEnded = true;
+        $this->isOvertaken = false;
+        $this->isDeletionDue = false;
+        return $wasFound;
+    }
+
+    /** Fails a login or a logout, and withdraws its new ID. */
+    private static function refuse(?self $heir, string $reason): void
+    {
+        if ($heir !== null) {
+            $heir->predecessor = null;
+            $heir->delete();
+        }
+        throw new StoreException($reason);
+    }
+
+    private function outline(): string
+    {
+        return Rotations::outline($this->entries === null ? [] : ($this->entries)());
     }
 
     /** @return string[] */

@@ -29,6 +29,8 @@ final class OptionsTest extends TestCase
      *           ["a?user=ann&password=top&secret", "after `password`"]
      *           ["a?password=secret", "both"]
      *           ["a?password_file=/missing", "cannot read"]
+     *           ["a?old_files=/missing", "name a directory"]
+     *           ["a?old_files=", "name a directory"]
      *           ["a?lock_ttl=0", "from 1 to"]
      *           ["a?lock_ttl=3s", "`3s`"]
      *           ["a?prefix=a%20b", "without spaces"]

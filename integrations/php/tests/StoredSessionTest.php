@@ -17,6 +17,7 @@ final class StoredSessionTest extends TestCase
     private const REFUSED = self::LOCK . 'NS; VA 5 c6 t7260 f0|stale';
     private const READ = 'mg a v c t f => VA 3 c7 t7260 f0|old';
     private const SAVE = 'cas a 0 7260 3 7|new; mg a c; md lock.a C1 => ';
+    private const DIGEST_OF_B = '3e23e8160039594a33894f6564e1b134';
 
     private Transcript $transcript;
     private string $address = 'agent';
@@ -28,7 +29,7 @@ final class StoredSessionTest extends TestCase
 
     public function testTheReadBesideARefusedLockIsDiscarded(): void
     {
-        $polls = ['mg lock.a v c => VA 1 c1|1', 'mg lock.a v c => EN'];
+        $polls = ['mg lock.a v c => VA 1 c1|1', 'mg a v f => VA 1 f0|x', 'mg lock.a v c => EN'];
         self::assertSame('old', $this->load(self::REFUSED, ...$polls, ...[self::HELD])->data());
     }
 
@@ -105,12 +106,41 @@ final class StoredSessionTest extends TestCase
         self::save($session, 'newer');
     }
 
+    /**
+     * @testWith ["fresh", "fresh"]
+     *           ["stale", ""]
+     */
+    public function testAnOvertakenPageGetsOnlyTheLastData(string $seen, string $data): void
+    {
+        $digest = substr(hash('sha256', 'fresh'), 0, 32);
+        $session = $this->load(
+            self::REFUSED,
+            'mg lock.a v c => VA 1 c1|1',
+            "mg a v f => VA 5 f0|$seen",
+            'mg lock.a v c => EN',
+            self::LOCK . 'HD c1; EN',
+            "mg raftcached:moved:# v => VA 98|$digest $digest $digest"
+        );
+        self::assertSame([true, $data], [$session->hasEnded(), $session->data()]);
+    }
+
     public function testANewIdDoesNotOutliveALogout(): void
     {
-        $old = $this->load(self::READ, 'add b 0 7260 3|new => STORED', 'md a => NF', 'md b => HD');
+        $old = $this->load(
+            self::READ,
+            'add b 0 7260 3|new => STORED',
+            'mg a s => HD s3',
+            'add raftcached:alive:# 0 60 0|; add raftcached:moved:# 0 60 98|# # #; md a'
+            . ' => STORED; STORED; NF',
+            // The only marker is this page's own.
+            'mg raftcached:moved:# v => VA 98|' . str_repeat(self::DIGEST_OF_B . ' ', 2)
+            . self::DIGEST_OF_B,
+            'mg raftcached:moved:# v => EN',
+            'md raftcached:alive:#; md b => HD; HD'
+        );
         $old->deleteLater();
         $new = new StoredSession($this->transcript, new Options('agent', ''), 'b');
-        $new->succeed($old);
+        $new->succeed($old, fn () => []);
         self::save($new);
         self::assertTrue($new->hasEnded());
     }

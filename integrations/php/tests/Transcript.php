@@ -12,7 +12,7 @@ use Raftcached\Session\Reply;
 /**
  * Expects round trips of the form `COMMAND; COMMAND => REPLY; REPLY`. A value follows a `|`,
  * TOKEN stands for the lock's last token, and `again` marks the reply to a repeated command.
- * Commands whose replies are not awaited follow a `&`.
+ * Commands whose replies are not awaited follow a `&`. In commands on markers, `#` is any digest.
  */
 final class Transcript implements Pipeline
 {
@@ -43,7 +43,9 @@ final class Transcript implements Pipeline
     private function expect(string $commands): array
     {
         $sent = str_replace("\r\n", '|', $commands);
-        if (preg_match('/[\da-f]{32}/', $sent, $match) === 1) {
+        if (strpos($sent, 'raftcached:') !== false) {
+            $sent = preg_replace('/[\da-f]{32}/', '#', $sent);
+        } elseif (preg_match('/[\da-f]{32}/', $sent, $match) === 1) {
             Assert::assertNotSame($this->token, $match[0], 'each attempt needs a new token');
             $this->token = $match[0];
         }

@@ -14,6 +14,9 @@ final class Shop
         $actions = $session + [
             'add' => fn ($item) => $set('cart', [...$get('cart') ?? [], $item]),
             'login' => fn ($user) => [$session['rotate'](), $set('user', $user)],
+            'submit' => fn ($user) => $get('token') === null
+                || [$session['rotate'](), $set('token', null), $set('user', $user)],
+            'forget' => fn ($name) => $set($name, null),
             'fill' => fn ($len) => $set('text', substr(implode(' ', range(0, $len >> 1)), 0, $len)),
             'prose' => fn ($len) => $set('text', self::prose($len)),
             'take' => fn ($name) => [$get($name), $set($name, null)][0],

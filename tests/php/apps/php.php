@@ -30,10 +30,15 @@ echo App\Shop::page([
     'job' => fn () => exec('sleep 600 > /dev/null 2>&1 & echo $! > var/job'),
     'sockets' => fn () => function_exists('socket_recvmsg'),
     'exit' => fn () => exit('{}'),
+    'status' => fn ($status) => http_response_code((int) $status),
     'redirect' => fn () => header('Location: /thanks'),
     'print' => fn ($len) => print(str_repeat(' ', $len)),
     'flush' => fn () => [ob_get_level() && ob_flush(), flush()],
     'trim' => fn () => ob_start(fn ($output) => trim($output)),
+    'callback' => fn () => ob_start(fn ($output) => [$_SESSION['cart'][] = 'late', $output][1]),
+    'empty' => fn () => $_SESSION = [],
+    'resend' => fn () => setcookie(session_name(), session_id()),
+    'id' => fn () => session_id(),
     'finish' => fn () => [print('{}'), fastcgi_finish_request()],
     'exhaust' => function () {
         ini_set('memory_limit', '4M');

@@ -145,7 +145,8 @@ final class Handler implements \SessionHandlerInterface
                 $this->deleteIfDue();
             } elseif ($this->isOwn($id)) {
                 if ($this->current !== null) {
-                    $session->succeed($this->current);
+                    $store = $this->store;
+                    $session->succeed($this->current, static fn (): array => $store->all());
                 }
                 $this->current = $session;
                 $this->isRotated = true;

@@ -19,7 +19,7 @@ final class ServiceProvider extends \Illuminate\Support\ServiceProvider
             $manager->extend('raftcached', function (Application $app): Handler {
                 // Laravel's memcached store adds a colon to its prefix before version 11.
                 $prefix = 'laravel.sessions' . ((int) $app->version() < 11 ? ':' : '');
-                return new Handler(new Options((string) config('session.raftcached'), $prefix));
+                return new Handler(new Options((string) config('session.raftcached'), $prefix, ''));
             });
         });
         $this->app->singleton(

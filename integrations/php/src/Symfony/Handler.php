@@ -16,7 +16,10 @@ use Symfony\Component\HttpKernel\KernelEvents;
 use Symfony\Contracts\Service\ResetInterface;
 
 /** The service for `framework.session.handler_id`. It needs `autoconfigure` for its events. */
-final class Handler extends NativeHandler implements EventSubscriberInterface, ResetInterface
+final class Handler extends NativeHandler implements
+    \SessionUpdateTimestampHandlerInterface,
+    EventSubscriberInterface,
+    ResetInterface
 {
     public function __construct(string $address = '127.0.0.1:11211')
     {
@@ -43,6 +46,15 @@ final class Handler extends NativeHandler implements EventSubscriberInterface, R
             throw new StoreException('the session store has already failed during this request');
         }
         return parent::open($path, $name);
+    }
+
+    /**
+     * @param string $id
+     * @param string $data
+     */
+    public function updateTimestamp($id, $data): bool
+    {
+        return $this->write($id, $data);
     }
 
     /** @return array<string, array{string, int}> */
