@@ -83,6 +83,7 @@
           <sourceDirectories>
             <directory>../../benches/applications</directory>
             <directory>src</directory>
+            <directory>../spring-boot/src</directory>
             <directory>../../tests/tomcat/manager</directory>
           </sourceDirectories>
         </configuration>

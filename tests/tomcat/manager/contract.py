@@ -31,14 +31,53 @@ def a_page_reads_once_and_writes_only_changes(site: Site) -> None:
     for steps, verbs in [
         ("say:hello", []),
         ("add:cart:tea/set:a:1/forward/say:ok", ["xs"]),
-        ("get:cart/valid/set:a:1/forward/get:a", ["mg"]),
-        ("add:cart:milk/set:a:2/flush/get:cart", ["mg", "xs"]),
+        ("valid/set:a:1/forward/get:a", ["mg"]),
         ("set:a:3/flush/set:a:4", ["mg", "xs", "xs"]),
         ("logout", ["mg", "md"]),
         ("get:a/valid/get:a", ["mg"]),
     ]:
         user.do(site.a, steps)
         expect((steps, site.a.verbs()), (steps, verbs))
+
+
+def only_a_page_that_fetches_an_object_locks(site: Site) -> None:
+    user = visitor(site.a, "add:cart:tea")
+    site.a.verbs()
+    for steps, writes in (("get:cart", []), ("add:cart:milk/flush/get:cart", ["xs"])):
+        user.do(site.a, steps)
+        expect(site.a.verbs_until_unlock(), ["mg", "ms", "mg", *writes, "md"])
+
+
+def a_page_that_outlasts_its_lock_fails_and_loses_nothing(site: Site) -> None:
+    user = visitor(site.b, "add:cart:tea")
+    site.a.proxy.take()
+    slow = user.begin(site.a, "add:cart:late/wait")
+    [lock] = [line.split()[1] for line in site.a.proxy.take().commands if line.startswith("ms ")]
+    site.ask(f"md {lock}")
+    user.do(site.b, "add:cart:jam")
+    expect((slow.finish()[0], user.do(site.a, "get:cart")), (500, "[tea, jam]"))
+
+
+def an_async_page_holds_no_lock(site: Site) -> None:
+    user = visitor(site.b, "add:cart:tea")
+    site.a.verbs()
+    slow = user.begin(site.a, "add:cart:milk/async/wait")
+    expect(site.a.verbs_until_unlock()[-2:], ["xs", "md"])
+    user.do(site.b, "add:cart:jam")
+    expect((slow.finish()[0], user.do(site.a, "get:cart")), (200, "[tea, milk, jam]"))
+
+
+def a_login_on_the_other_tomcat_destroys_nothing(site: Site) -> None:
+    user = visitor(site.a)
+    old = user.copy()
+    user.do(site.b, "rotate")
+    expect((old.do(site.a, "get:name"), events(site.a, old)), ("null", "created"))
+
+
+def an_attribute_that_is_not_serializable_fails_its_page(site: Site) -> None:
+    user = visitor(site.a)
+    expect((user.visit(site.a, "local:other:1")[0], user.do(site.a, "get:name")), (500, "ada"))
+    assert '"other": make java.util.Optional Serializable' in site.a.process.log.read_text()
 
 
 def a_malformed_cookie_is_a_miss(site: Site) -> None:
@@ -61,7 +100,7 @@ def a_lost_reply_or_request_fails_no_page(site: Site) -> None:
     for lose in (site.a.proxy.drop_reply, site.a.proxy.drop_request):
         user = User()
         for verb, steps in [("xs", ""), ("xs", ""), ("xs", "rotate"), ("md", "rotate")]:
-            drop = lose(f"{verb} ")
+            drop = lose(f"{verb} sess:")
             user.do(site.a, f"add:cart:{verb}/{steps}")
             assert drop.happened, verb
         expect(user.do(site.b, "get:cart"), "[xs, xs, xs, md]")
@@ -238,6 +277,11 @@ def a_reload_and_a_shutdown_delete_nothing(site: Site) -> None:
 
 ALL = [
     a_page_reads_once_and_writes_only_changes,
+    only_a_page_that_fetches_an_object_locks,
+    a_page_that_outlasts_its_lock_fails_and_loses_nothing,
+    an_async_page_holds_no_lock,
+    a_login_on_the_other_tomcat_destroys_nothing,
+    an_attribute_that_is_not_serializable_fails_its_page,
     a_malformed_cookie_is_a_miss,
     duplicate_cookies_find_the_session,
     a_lost_reply_or_request_fails_no_page,

@@ -12,6 +12,8 @@ VIEWS = "/".join(f"view:view{index}:600" for index in range(20))
 
 def start(site: Site) -> None:
     site.b.use_last_release()
+    coupon = site.a.base / "webapps/ROOT/WEB-INF/classes/Shop$Coupon.class"
+    coupon.write_bytes(coupon.read_bytes().replace(bytes.fromhex("1122334455667788"), bytes(8)))
     site.start_store()
     site.run(block("manager"))
 
@@ -52,6 +54,14 @@ def both_managers_change_one_session(site: Site) -> None:
         expect(user.do(reader, "get:a/get:b").count("x"), 5 * 4)
 
 
+def both_managers_keep_a_session_with_a_changed_class(site: Site) -> None:
+    user = visitor(site.b, "set:name:ada/coupon:coupons/add:cart:tea")
+    expect(user.do(site.a, "get:name/get:coupons/add:cart:jam"), "ada null")
+    assert b"Shop$Coupon" in site.ask(f"get {user.key}")
+    expect(user.do(site.b, "get:name/get:cart"), "ada [tea, jam]")
+    assert '"coupons" lacks the class Shop$Coupon' in site.a.process.log.read_text()
+
+
 def both_managers_read_a_compressed_session(site: Site) -> str:
     user = visitor(site.b)
     user.do(site.a, f"{VIEWS}/click:view19")
@@ -78,6 +88,7 @@ def a_session_that_is_too_large_even_compressed_keeps_its_item(site: Site) -> No
 ALL = [
     a_reading_page_does_not_fetch_the_session,
     both_managers_change_one_session,
+    both_managers_keep_a_session_with_a_changed_class,
     both_managers_read_a_compressed_session,
     a_session_that_is_too_large_even_compressed_keeps_its_item,
 ]

@@ -110,6 +110,17 @@ class Tomcat:
         commands = self.proxy.take().commands
         return [line.split()[0] for line in commands if line != "xn" and not line.endswith(" u")]
 
+    def verbs_until_unlock(self) -> list[str]:
+        """A page does not wait for its unlock, so that may follow its response."""
+        verbs: list[str] = []
+
+        def has_unlocked() -> bool:
+            verbs.extend(self.verbs())
+            return "md" in verbs
+
+        cluster.wait_until("the unlock", has_unlocked, TIMEOUT_S)
+        return verbs
+
 
 class Site:
     def __init__(self, directory: pathlib.Path, major: int, nodes: cluster.RaftCluster) -> None:

@@ -193,5 +193,5 @@ ALL = [
     a_lost_write_fails_its_page,
     a_user_continues_at_once_when_a_tomcat_dies,
 ]
-# These need session affinity, as the page says.
-LIMITS = [overlapping_pages_add_to_a_cart_on_two_tomcats, a_token_is_used_once_on_two_tomcats]
+# This needs session affinity, as the page says.
+LIMITS = [a_token_is_used_once_on_two_tomcats]

@@ -73,6 +73,11 @@ public class Shop extends HttpServlet implements HttpSessionListener {
         }
     }
 
+    /** Tests change its version in the class file of one Tomcat. */
+    static class Coupon implements Serializable {
+        private static final long serialVersionUID = 0x1122334455667788L;
+    }
+
     static class Witness implements HttpSessionActivationListener, Serializable {
         @Override
         public void sessionDidActivate(HttpSessionEvent event) {
@@ -132,6 +137,7 @@ public class Shop extends HttpServlet implements HttpSessionListener {
                 case "alias" -> session().setAttribute(name, session().getAttribute(step[2]));
                 case "local" -> session().setAttribute(name, java.util.Optional.of(step[2]));
                 case "witness" -> session().setAttribute("witness", new Witness());
+                case "coupon" -> session().setAttribute(name, List.of(new Coupon()));
                 case "add" -> add(name, step[2]);
                 case "hold" -> request.setAttribute("held", session());
                 case "keep" -> {

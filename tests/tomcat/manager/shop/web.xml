@@ -11,7 +11,7 @@
     <url-pattern>/members/*</url-pattern>
   </servlet-mapping>
   <error-page><error-code>410</error-code><location>/do/set:error:seen</location></error-page>
-  <error-page><error-code>503</error-code><location>/do/say:sorry</location></error-page>
+  <error-page><error-code>503</error-code><location>/do/set:error:seen/say:sorry</location></error-page>
   <security-constraint>
     <web-resource-collection>
       <web-resource-name>members</web-resource-name>

@@ -31,8 +31,8 @@ final class Changes {
     }
 
     /** Captures the parts for a save. Only fetched and replaced parts are serialized. */
-    Map<String, Part> scan(Set<String> fetched) {
-        restoreDisplaced(fetched);
+    Map<String, Part> scan(Set<String> fetched) throws Conflict {
+        checkDisplaced(fetched);
         return capture(fetched::contains, Collections.emptyMap());
     }
 
@@ -57,16 +57,20 @@ final class Changes {
         captured.forEach((name, part) -> base.put(name, part.withoutOutline()));
     }
 
-    /** Describes decoded values, before any page can change them. */
-    Map<String, Part> describe(Map<String, Object> values, Map<String, Long> stamps) {
+    /** Decodes and describes a revision, before any page can change its values. */
+    Map<String, Part> decode(StoredSession stored) throws UndecodableException {
         Map<String, Part> parts = new HashMap<>();
-        values.forEach((name, value) -> {
-            Long digest = session.digest(name, value, null);
-            if (digest != null) {
-                Long stamp = stamps.getOrDefault(name, digest);
-                parts.put(name, new Part(name, value, digest, stamp, null));
-            }
-        });
+        try {
+            session.owner().codec().decode(stored).forEach((name, value) -> {
+                Long digest = session.digest(name, value, null);
+                if (digest != null) {
+                    Long stamp = stored.stamps.getOrDefault(name, digest);
+                    parts.put(name, new Part(name, value, digest, stamp, null));
+                }
+            });
+        } catch (StoreException error) {
+            throw new UndecodableException(error);
+        }
         return parts;
     }
 
@@ -89,16 +93,25 @@ final class Changes {
         base = remote;
     }
 
-    /** Applies another Tomcat's revision, and returns the number of changes that are lost. */
-    int merge(Map<String, Part> remote, Set<String> fetched) {
+    /** Applies another Tomcat's revision, and returns the number of changes that are replaced. */
+    int merge(Map<String, Part> remote, Set<String> fetched) throws Conflict {
         Map<String, Part> local = capture(fetched::contains, Collections.emptyMap());
         Set<String> ours = changed(local);
         boolean isSameUser = hasSameIdentity(local, remote);
         boolean isLogout = Parts.IDENTITY.stream()
-                .anyMatch(name -> ours.contains(name) && !local.containsKey(name));
+                .anyMatch(name -> ours.contains(name) && user(local.get(name)) == null
+                        && user(base.get(name)) != null);
         if (!isSameUser && hasOtherIdentity(remote) && !isLogout) {
             reset(remote);
             return ours.size();
+        }
+        for (String name : isSameUser ? ours : Collections.<String>emptySet()) {
+            Part known = base.get(name);
+            // Equal results do not help: two increments of a counter give the same bytes.
+            if (known != null && known.value == value(local.get(name))
+                    && !isSame(known, remote.get(name))) {
+                throw new Conflict(name);
+            }
         }
         // Taking every part keeps the references between them, but only if no page holds one.
         boolean takesAll = ours.isEmpty() && session.usage().pages() == 0;
@@ -135,7 +148,7 @@ final class Changes {
                 return;
             }
             Part known = base.get(name);
-            if (known != null && (isImmutable(value)
+            if (known != null && (Parts.isImmutable(value)
                     ? value.equals(known.value) : value == known.value && !isSuspect.test(name))) {
                 parts.put(name, new Part(name, value, known.digest, known.stamp, null));
                 return;
@@ -155,28 +168,20 @@ final class Changes {
         return names;
     }
 
-    /** Lets the later save win, also if its page has changed an object that was displaced. */
-    private void restoreDisplaced(Set<String> fetched) {
-        displaced.removeIf(part -> {
-            if (!fetched.contains(part.name) && !session.usage().isFetched(part.name)) {
-                return true;
+    /** Throws if a page has changed an object that another Tomcat's has replaced. */
+    private void checkDisplaced(Set<String> fetched) throws Conflict {
+        displaced.removeIf(
+                part -> !fetched.contains(part.name) && !session.usage().isFetched(part.name));
+        for (Part part : displaced) {
+            if (hasChangedInPlace(part)) {
+                throw new Conflict(part.name);
             }
-            boolean hasChanged = hasChangedInPlace(part);
-            if (hasChanged) {
-                session.replacePart(part.name, value(base.get(part.name)), part.value);
-                session.owner().countConflicts(1);
-            }
-            return hasChanged;
-        });
+        }
     }
 
     private boolean hasChangedInPlace(Part part) {
-        return !isImmutable(part.value)
+        return !Parts.isImmutable(part.value)
                 && !Objects.equals(part.digest, session.digest(part.name, part.value, null));
-    }
-
-    private static boolean isImmutable(Object value) {
-        return value instanceof String || value instanceof Integer;
     }
 
     private boolean staysLocal(String name, Object value) {
@@ -189,7 +194,12 @@ final class Changes {
     }
 
     private static boolean hasSameIdentity(Map<String, Part> one, Map<String, Part> other) {
-        return Parts.IDENTITY.stream().allMatch(name -> isSame(one.get(name), other.get(name)));
+        return Parts.IDENTITY.stream()
+                .allMatch(name -> Objects.equals(user(one.get(name)), user(other.get(name))));
+    }
+
+    private static Object user(Part part) {
+        return part == null ? null : part.user;
     }
 
     private static boolean isSame(Part one, Part other) {
@@ -206,6 +216,15 @@ final class Changes {
         return names;
     }
 
+    /** An object was changed in place here, and changed by another Tomcat too. */
+    static final class Conflict extends Exception {
+        private static final long serialVersionUID = 1L;
+
+        Conflict(String name) {
+            super("another Tomcat has changed the attribute \"" + name.trim() + "\" meanwhile");
+        }
+    }
+
     /** A part at one moment. Digest and stamp are null if it stays on this Tomcat. */
     static final class Part {
         final String name;
@@ -214,18 +233,26 @@ final class Changes {
         final Long stamp;
         /** The stream of the digest, or null if the digest is an earlier one. */
         final Outline outline;
+        /** See {@link Parts#user}. It is fixed here, because the value may change in place. */
+        final Object user;
 
         Part(String name, Object value, Long digest, Long stamp, Outline outline) {
+            this(name, value, digest, stamp, outline, Parts.user(name, value, stamp));
+        }
+
+        private Part(String name, Object value, Long digest, Long stamp, Outline outline,
+                Object user) {
             this.name = name;
             this.value = value;
             this.digest = digest;
             this.stamp = stamp;
             this.outline = outline;
+            this.user = user;
         }
 
         /** Returns a copy to keep, because an outline holds on to every object in it. */
         Part withoutOutline() {
-            return new Part(name, value, digest, stamp, null);
+            return new Part(name, value, digest, stamp, null, user);
         }
     }
 }

@@ -23,6 +23,8 @@ final class Client implements Closeable {
     private static final Pattern HIT =
             Pattern.compile("(?:HD|VA (\\d{1,9})) c(\\d{1,20}) t(-1|\\d{1,10}) f(\\d{1,10})");
 
+    final Waiters waiters = new Waiters();
+
     private final Address address;
     private final String credentials;
     private final long timeoutNs;
@@ -111,6 +113,27 @@ final class Client implements Closeable {
         });
     }
 
+    /** Creates an empty item, and returns its cas unique, or null if there is one already. */
+    String tryLock(String key, int ttl) {
+        return call(false, (connection, isRepeated) -> {
+            connection.write("ms " + key + " 0 ME c T" + ttl, new byte[0]);
+            String line = connection.readLine();
+            if (!line.matches("HD c\\d{1,20}|NS.*")) {
+                throw refusal(line);
+            }
+            return line.startsWith("HD") ? line.substring("HD c".length()) : null;
+        });
+    }
+
+    /** Sends a delete, whose reply is read and ignored when the connection is used again. */
+    void deleteWithoutWaiting(String key, String casUnique) {
+        call(false, (connection, isRepeated) -> {
+            connection.write("md " + key + flag("C", casUnique), null);
+            connection.owesReply = true;
+            return null;
+        });
+    }
+
     @Override
     public void close() {
         isClosed = true;
@@ -159,15 +182,27 @@ final class Client implements Closeable {
                     return Outcome.TOO_LARGE;
                 }
                 if (line.startsWith("SERVER_ERROR") && !line.contains("out of memory")) {
-                    throw new IOException(line);
+                    throw line.contains("outcome unknown")
+                            ? new IOException(line) : new NotRunException(line);
                 }
                 throw refusal(line);
         }
     }
 
-    /** Reconnects until the timeout, which begins anew when a write's outcome becomes unknown. */
     private <T> T call(boolean isWrite, Command<T> command) {
-        long deadline = System.nanoTime() + timeoutNs;
+        waiters.enter();
+        try {
+            return repeat(isWrite, command);
+        } finally {
+            waiters.leave();
+        }
+    }
+
+    /** Reconnects until the timeout, which begins anew when a write that was sent first fails. */
+    private <T> T repeat(boolean isWrite, Command<T> command) {
+        long began = System.nanoTime();
+        long deadline = began + timeoutNs;
+        boolean wasSent = false;
         boolean isRepeated = false;
         while (true) {
             acquirePermit(deadline);
@@ -175,15 +210,25 @@ final class Client implements Closeable {
             try {
                 connection = borrow(deadline);
                 T reply = command.run(connection, isRepeated);
-                idle.push(connection);
+                if (connection.owesReply) {
+                    idle.addLast(connection);
+                } else {
+                    idle.addFirst(connection);
+                    waiters.noteSuccess();
+                }
                 connection = null;
                 return reply;
+            } catch (StoreException error) {
+                waiters.noteFailure(began);
+                throw error;
             } catch (IOException error) {
+                waiters.noteFailure(began);
                 // A host that has vanished leaves the other connections open but dead.
                 closeIdle();
-                if (isWrite && connection != null && !isRepeated) {
-                    isRepeated = true;
-                    deadline = System.nanoTime() + timeoutNs;
+                if (isWrite && connection != null) {
+                    deadline = wasSent ? deadline : System.nanoTime() + timeoutNs;
+                    wasSent = true;
+                    isRepeated |= !(error instanceof NotRunException);
                 }
                 if (NANOSECONDS.toMillis(deadline - System.nanoTime()) <= 2 * RETRY_PAUSE_MS) {
                     throw new StoreException("raftcached at " + address + " is unavailable", error);
@@ -215,8 +260,8 @@ final class Client implements Closeable {
 
     private Connection borrow(long deadline) throws IOException {
         for (Connection used = idle.poll(); used != null; used = idle.poll()) {
+            used.setDeadline(deadline);
             if (used.isReusable()) {
-                used.setDeadline(deadline);
                 return used;
             }
             used.close();
@@ -296,6 +341,15 @@ final class Client implements Closeable {
             this.casUnique = casUnique;
             this.ttl = ttl;
             this.flags = flags;
+        }
+    }
+
+    /** The server has refused a write, which may succeed later. */
+    private static final class NotRunException extends IOException {
+        private static final long serialVersionUID = 1L;
+
+        NotRunException(String reply) {
+            super(reply);
         }
     }
 

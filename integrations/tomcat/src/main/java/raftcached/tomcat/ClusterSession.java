@@ -4,6 +4,7 @@ import java.security.Principal;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
 import org.apache.catalina.authenticator.Constants;
 import org.apache.catalina.session.StandardSession;
 
@@ -14,8 +15,14 @@ final class ClusterSession extends StandardSession {
     private final transient SessionManager owner;
     private final transient Usage usage = new Usage();
     private final transient Synchronizer synchronizer;
+    private final transient SessionLock lock = new SessionLock(this);
+    /** The attributes that are {@link Unreadable}, which no page or listener must see. */
+    private final transient Map<String, Object> hidden = new ConcurrentHashMap<>();
     /** Whether the cookie has come back, or the session has replaced another or its ID. */
     private transient volatile boolean isEstablished;
+    private transient volatile boolean isUnlisted;
+    /** The listeners of thousands of dropped copies must not each wait for the store. */
+    private transient volatile boolean isPassivating;
 
     ClusterSession(SessionManager owner) {
         super(owner);
@@ -33,6 +40,9 @@ final class ClusterSession extends StandardSession {
 
     @Override
     public Object getAttribute(String name) {
+        if (synchronizer.isCurrent() && synchronizer.isStored() && !synchronizer.hasTurn()) {
+            prepareToFetch(name);
+        }
         noteUse(name);
         return super.getAttribute(name);
     }
@@ -43,12 +53,14 @@ final class ClusterSession extends StandardSession {
             throw new IllegalArgumentException("an attribute's name must not begin with NUL");
         }
         super.setAttribute(name, value, notify);
+        hidden.remove(name);
         noteUse(name);
     }
 
     @Override
     public void removeAttribute(String name, boolean notify) {
         super.removeAttribute(name, notify);
+        hidden.keySet().removeIf(key -> key.equals(name));
         noteUse(name);
     }
 
@@ -72,6 +84,14 @@ final class ClusterSession extends StandardSession {
         return isValid;
     }
 
+    /** Never exceeds the idleness on all Tomcats, by which the Manager application logs out. */
+    @Override
+    public long getIdleTimeInternal() {
+        String storedId = synchronizer.storedId();
+        return storedId == null
+                ? 0 : Math.min(super.getIdleTimeInternal(), owner.store().leastIdleMs(storedId));
+    }
+
     @Override
     public void access() {
         super.access();
@@ -79,6 +99,16 @@ final class ClusterSession extends StandardSession {
         Exchange exchange = Exchange.current();
         if (exchange != null) {
             exchange.join(this);
+        }
+    }
+
+    @Override
+    public void passivate() {
+        isPassivating = true;
+        try {
+            super.passivate();
+        } finally {
+            isPassivating = false;
         }
     }
 
@@ -140,11 +170,43 @@ final class ClusterSession extends StandardSession {
         }
     }
 
+    /** Returns the user in {@link UserSessions}, or null. */
+    String user() {
+        Object user = attributes.get(UserSessions.ATTRIBUTE);
+        return user instanceof String ? (String) user : null;
+    }
+
+    /** Mends the list of the user's sessions after a write. A failure fails only a login. */
+    void keepListed(boolean isLogin) {
+        String user = user();
+        if (user == null || !synchronizer.isCurrent() || !synchronizer.isStored()) {
+            return;
+        }
+        try {
+            if (synchronizer.item().takeWritten() || isUnlisted) {
+                isUnlisted = true;
+                owner.userSessions().list(user, id, Expiry.ttl(maxInactiveInterval));
+                isUnlisted = false;
+            }
+        } catch (StoreException error) {
+            if (isLogin) {
+                throw error;
+            }
+            owner.report("the list of a user's sessions was not checked", error);
+        }
+    }
+
     /** Tells the listeners. The caller holds no lock, because listeners take the application's. */
     void expireIfVanished() {
-        if (synchronizer.hasVanished()) {
-            super.expire(true);
+        if (!synchronizer.hasVanished() || !isValid) {
+            return;
         }
+        // After a rotation the session lives on, and a listener might destroy what it still needs.
+        boolean hasMoved = hasMoved();
+        if (hasMoved) {
+            WebSockets.close(this);
+        }
+        super.expire(!hasMoved);
     }
 
     void restoreTimes(long createdMs, long accessedMs) {
@@ -164,12 +226,14 @@ final class ClusterSession extends StandardSession {
 
     /** Returns a part's digest, or null if it stays on this Tomcat. The outline may be null. */
     Long digest(String name, Object value, Outline outline) {
-        boolean isExcluded = Parts.isAttribute(name) && exclude(name, value);
+        boolean isExcluded = Parts.isSerialized(name, value)
+                && (exclude(name, value) || owner.isLocalAttribute(name));
         return isExcluded ? null : owner.codec().digest(name, value, outline);
     }
 
     Map<String, Object> parts() {
-        Map<String, Object> parts = new HashMap<>(attributes);
+        Map<String, Object> parts = new HashMap<>(hidden);
+        parts.putAll(attributes);
         parts.put(Parts.AUTH_TYPE, authType);
         parts.put(Parts.PRINCIPAL, principal);
         parts.put(Parts.TIMEOUT, maxInactiveInterval);
@@ -200,12 +264,40 @@ final class ClusterSession extends StandardSession {
                 replace(notes, Constants.SESSION_ID_NOTE, seen, value);
                 break;
             default:
-                replace(attributes, name, seen, value);
+                boolean hides = value instanceof Unreadable;
+                hidden.compute(name, (key, present) -> hides ? value : null);
+                replace(attributes, name, seen instanceof Unreadable ? null : seen,
+                        hides ? null : value);
         }
     }
 
     private static void replace(Map<String, Object> map, String name, Object seen, Object value) {
         map.compute(name, (key, present) -> present == seen ? value : present);
+    }
+
+    private boolean hasMoved() {
+        String storedId = synchronizer.storedId();
+        try {
+            return storedId != null && owner.store().hasMoved(storedId);
+        } catch (StoreException error) {
+            owner.report("a session that may have changed its ID counts as ended", error);
+            return false;
+        }
+    }
+
+    /** Makes sure that the caller gets the latest object, which it may change in place. */
+    private void prepareToFetch(String name) {
+        Exchange exchange = Exchange.current();
+        if (exchange != null && exchange.hasJoined(this)) {
+            Object value = super.getAttribute(name);
+            // Nearly every page fetches the login, and few change it.
+            if (value != null && !Parts.isImmutable(value) && !Parts.IDENTITY.contains(name)
+                    && owner.getLockTimeout() > 0) {
+                exchange.hold(lock);
+            }
+        } else if (usage.pages() == 0 && !isPassivating) {
+            synchronizer.item().throttle(synchronizer::catchUp);
+        }
     }
 
     private void noteUse(String name) {

@@ -28,6 +28,8 @@ final class Connection implements Closeable {
 
     /** Whether the server has raftcached's command {@code xs}. The client sets this once. */
     boolean hasXs;
+    /** Whether one line, the reply to the last command, is still to be read. */
+    boolean owesReply;
 
     private final ByteBuffer input = ByteBuffer.allocate(BUFFER_LEN);
     private final Selector selector;
@@ -66,6 +68,10 @@ final class Connection implements Closeable {
     /** Tells whether the server has neither closed the connection nor sent unrequested bytes. */
     boolean isReusable() {
         try {
+            if (owesReply) {
+                owesReply = false;
+                readLine();
+            }
             return !input.hasRemaining() && receive() == 0;
         } catch (IOException error) {
             return false;

@@ -2,6 +2,7 @@ package raftcached.tomcat;
 
 import java.io.IOException;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.connector.Request;
@@ -28,9 +29,11 @@ final class Exchange {
     /** Each session, with its count of losses when this request began to use it. */
     private final Map<ClusterSession, Integer> joined = new ConcurrentHashMap<>();
     private final Map<SessionManager, String> misses = new ConcurrentHashMap<>();
+    private final Set<SessionLock> locks = ConcurrentHashMap.newKeySet();
     private volatile ClusterSession requested;
     private volatile String hiddenId;
     private volatile boolean isStaticFile;
+    private volatile boolean isLogin;
     private volatile StoreException failure;
     private volatile int failureStatus = FAILED;
 
@@ -97,6 +100,9 @@ final class Exchange {
                 return session;
             }
         }
+        if (showsErrorPage()) {
+            return null;
+        }
         if (failure != null) {
             throw failure;
         }
@@ -115,8 +121,39 @@ final class Exchange {
         }
     }
 
+    /** An error page runs without the session. One that it creates is neither saved nor sent. */
+    boolean showsErrorPage() {
+        return failure != null && request.getResponse().isError();
+    }
+
     void join(ClusterSession session) {
         joined.putIfAbsent(session, session.synchronizer().losses());
+    }
+
+    /** Makes the page fail unless its session gets into its user's list. */
+    void markLogin() {
+        isLogin = true;
+    }
+
+    void hold(SessionLock lock) {
+        if (locks.add(lock)) {
+            lock.enter();
+        }
+    }
+
+    /** Releases the locks when Tomcat's thread leaves, because async work may wait for hours. */
+    void releaseLocks() {
+        if (locks.isEmpty()) {
+            return;
+        }
+        try {
+            if (request.isAsync()) {
+                save(Moment.HEADERS);
+            }
+        } finally {
+            locks.forEach(SessionLock::leave);
+            locks.clear();
+        }
     }
 
     boolean hasJoined(ClusterSession session) {
@@ -128,16 +165,22 @@ final class Exchange {
     }
 
     /** Saves the sessions, and returns the status of a failure, or 0. */
-    int save(boolean isEndOfPage) {
+    int save(Moment moment) {
         Object own = SESSION.get(request);
         if (own instanceof ClusterSession) {
             join((ClusterSession) own);
         }
         try {
             if (failure == null) {
-                // The session of another context has already been left, and may have other pages.
-                joined.forEach((session, losses) ->
-                        session.synchronizer().save(losses, isEndOfPage && session == own));
+                joined.forEach((session, losses) -> {
+                    if (moment == Moment.HEADERS) {
+                        session.synchronizer().saveUnlessStuck(losses);
+                    } else {
+                        // The session of another context has been left, and may have other pages.
+                        session.synchronizer().save(losses, moment == Moment.END && session == own);
+                    }
+                    session.keepListed(isLogin);
+                });
             }
         } catch (StoreException error) {
             fail(error);
@@ -178,4 +221,7 @@ final class Exchange {
                     : "a page failed with status " + failureStatus, error);
         }
     }
+
+    /** What a save precedes: headers with more to come, the last byte, or the end of the page. */
+    enum Moment { HEADERS, LAST_BYTE, END }
 }

@@ -1,13 +1,21 @@
 package raftcached.tomcat;
 
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * A session's item as this Tomcat has last read or written it. The caller holds the lock of the
- * {@link Synchronizer}.
+ * {@link Synchronizer}, except for the methods that say otherwise.
  */
 final class KnownItem {
+    /** Work outside pages reads the item this often at most, and may see a copy of this age. */
+    private static final long CATCH_UP_NS = MILLISECONDS.toNanos(100);
+
     private final SessionStore store;
+    private final AtomicBoolean wasWritten = new AtomicBoolean();
+    private volatile long caughtUpAtNs = System.nanoTime() - CATCH_UP_NS;
     /** Null if a write has not told it. */
     private String casUnique;
     /** Whether no other value can have this cas unique, see {@link StoredSession#casUnique}. */
@@ -20,6 +28,19 @@ final class KnownItem {
 
     KnownItem(SessionStore store) {
         this.store = store;
+    }
+
+    /** Runs a read unless it has just run. Needs no lock. */
+    void throttle(Runnable catchUp) {
+        if (System.nanoTime() - caughtUpAtNs >= CATCH_UP_NS) {
+            catchUp.run();
+            caughtUpAtNs = System.nanoTime();
+        }
+    }
+
+    /** Tells whether this Tomcat has written the item since the last call. Needs no lock. */
+    boolean takeWritten() {
+        return wasWritten.getAndSet(false);
     }
 
     boolean hasCasUnique() {
@@ -91,6 +112,7 @@ final class KnownItem {
     }
 
     private void rememberWrite(String chosenCasUnique) {
+        wasWritten.set(true);
         casUnique = chosenCasUnique;
         identifiesValue = chosenCasUnique != null;
     }

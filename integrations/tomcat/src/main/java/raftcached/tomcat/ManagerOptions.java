@@ -21,6 +21,7 @@ import org.apache.catalina.session.ManagerBase;
  */
 public abstract class ManagerOptions extends ManagerBase {
     private static final String REGEX = "a regular expression";
+    private static final int LOCK_TIMEOUT_MAX = 3600;
 
     /** The message for each option whose text was malformed. */
     private final Map<String, String> mistakes = new TreeMap<>();
@@ -33,6 +34,8 @@ public abstract class ManagerOptions extends ManagerBase {
     private int operationTimeout = 3000;
     private int maxLocalSessions = 10_000;
     private int newSessionTimeout;
+    private int lockTimeout = 10;
+    private Pattern localAttributes = Pattern.compile("");
     private boolean msmCompatible;
     private String msmNodeId;
 
@@ -130,6 +133,28 @@ public abstract class ManagerOptions extends ManagerBase {
         parseNumber("newSessionTimeout", text, this::setNewSessionTimeout);
     }
 
+    public int getLockTimeout() {
+        return lockTimeout;
+    }
+
+    /** Sets the seconds for which a page may hold up its user's pages on other Tomcats. */
+    public void setLockTimeout(int lockTimeout) {
+        this.lockTimeout = lockTimeout;
+    }
+
+    public void setLockTimeout(String text) {
+        parseNumber("lockTimeout", text, this::setLockTimeout);
+    }
+
+    public String getLocalAttributes() {
+        return localAttributes.pattern();
+    }
+
+    /** Sets a regular expression for the names of the attributes that stay on their Tomcat. */
+    public void setLocalAttributes(String text) {
+        parse("localAttributes", text, REGEX, () -> localAttributes = Pattern.compile(text));
+    }
+
     public boolean getMsmCompatible() {
         return msmCompatible;
     }
@@ -164,6 +189,10 @@ public abstract class ManagerOptions extends ManagerBase {
                 () -> super.setSessionAttributeValueClassNameFilter(text));
     }
 
+    boolean isLocalAttribute(String name) {
+        return !name.isEmpty() && localAttributes.matcher(name).matches();
+    }
+
     /** Checks the options, without connecting, so that Tomcat may start before its agent. */
     SessionStore openStore() {
         if (!mistakes.isEmpty()) {
@@ -175,6 +204,10 @@ public abstract class ManagerOptions extends ManagerBase {
         requireAtLeast("operationTimeout", operationTimeout, 100);
         requireAtLeast("maxLocalSessions", maxLocalSessions, 1);
         requireAtLeast("newSessionTimeout", newSessionTimeout, 0);
+        if (lockTimeout < 0 || lockTimeout > LOCK_TIMEOUT_MAX) {
+            throw new IllegalArgumentException(
+                    "lockTimeout is " + lockTimeout + ": give 0 to " + LOCK_TIMEOUT_MAX);
+        }
         Client client = new Client(new Address(address.trim()), credentials(), operationTimeout);
         return new SessionStore(client, getKeyPrefix());
     }

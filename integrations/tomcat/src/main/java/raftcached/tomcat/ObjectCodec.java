@@ -2,11 +2,9 @@ package raftcached.tomcat;
 
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
-import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.NotSerializableException;
-import java.io.ObjectInputStream;
 import java.io.ObjectOutputStream;
 import java.io.OutputStream;
 import java.nio.ByteBuffer;
@@ -17,6 +15,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.ConcurrentModificationException;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -25,7 +24,6 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
-import org.apache.catalina.util.CustomObjectInputStream;
 import org.apache.juli.logging.Log;
 import org.apache.juli.logging.LogFactory;
 
@@ -38,6 +36,8 @@ import org.apache.juli.logging.LogFactory;
 final class ObjectCodec {
     private static final long RETRY_MS = 1000;
     private static final int WARNINGS_MAX = 100;
+    /** Carried streams are written with every save, and must leave room in an item of 1 MiB. */
+    private static final int CARRIED_LEN_MAX = 256 << 10;
     private static final String PRINCIPAL_PROXY =
             "org.apache.catalina.realm.GenericPrincipal$SerializablePrincipal";
     private static final String COUNT_CLASSES = "java\\.lang\\.(Integer|Number)";
@@ -68,16 +68,20 @@ final class ObjectCodec {
         return stream.digest();
     }
 
-    /** Returns the digest of a part, or null if the part is not serializable. */
-    Long digest(String name, Object value, Outline outline) {
+    long digest(String name, Object value, Outline outline) {
+        if (value instanceof Unreadable) {
+            return 0L;
+        }
         try {
             return serialize(DigestStream::new, outline, value).digest();
         } catch (NotSerializableException error) {
-            if (warned.size() < WARNINGS_MAX && warned.add(String.valueOf(error.getMessage()))) {
-                log.warn("session attribute \"" + name.trim() + "\" stays on this Tomcat, because "
-                        + error.getMessage() + " is not serializable");
-            }
-            return null;
+            String remedy = Parts.isAttribute(name) && !Parts.IDENTITY.contains(name)
+                    ? ", or name the attribute in the manager's localAttributes" : "";
+            String message = "cannot serialize attribute \"" + name.trim() + "\": make "
+                    + error.getMessage() + " Serializable" + remedy;
+            // The log of failed pages has one line a second, which may be another page's.
+            warnOnce(message);
+            throw new StoreException(message);
         } catch (IOException error) {
             throw new StoreException("cannot serialize attribute \"" + name.trim() + "\"", error);
         }
@@ -87,7 +91,14 @@ final class ObjectCodec {
     void encode(Map<String, Object> parts, boolean isForMsm, StoredSession stored, Outline outline)
             throws IOException {
         stored.timeout = (Integer) parts.get(Parts.TIMEOUT);
-        stored.attributes = serializeParts(parts, Parts::isAttribute, outline);
+        stored.attributes = serializeParts(
+                parts, name -> Parts.isSerialized(name, parts.get(name)), outline);
+        parts.forEach((name, value) -> {
+            if (value instanceof Unreadable) {
+                byte[] stream = ((Unreadable) value).stream;
+                stored.carried.computeIfAbsent(stream, key -> new ArrayList<>()).add(name);
+            }
+        });
         stored.containerParts = serializeParts(
                 parts, name -> !Parts.isAttribute(name) && !name.equals(Parts.TIMEOUT), null);
         if (isForMsm && parts.containsKey(Parts.PRINCIPAL)) {
@@ -96,16 +107,23 @@ final class ObjectCodec {
         }
     }
 
+    /** Returns an {@link Unreadable} for each attribute that fails, unless that is the login. */
     Map<String, Object> decode(StoredSession stored) throws UndecodableException {
         Map<String, Object> parts = new HashMap<>();
         try {
-            readParts(open(stored.attributes, attributeClasses), parts);
+            for (Map.Entry<byte[], List<String>> stream : stored.carried.entrySet()) {
+                Map<String, Object> earlier = PartReader.read(stream.getKey(), attributeClasses);
+                stream.getValue().forEach(name -> parts.put(name, earlier.get(name)));
+            }
+            parts.putAll(PartReader.read(stored.attributes, attributeClasses));
             if (!stored.isFromMsm()) {
-                readParts(open(stored.containerParts, containerClasses), parts);
+                parts.putAll(PartReader.read(stored.containerParts, containerClasses));
             } else if (stored.principal.length > 0) {
-                parts.put(Parts.PRINCIPAL, open(stored.principal, containerClasses).readObject());
+                parts.put(Parts.PRINCIPAL, new PartReader(
+                        stored.principal, containerClasses, Collections.emptyMap()).readObject());
                 parts.put(Parts.AUTH_TYPE, stored.authType);
             }
+            sortOutUnreadable(parts);
             Principal.class.cast(parts.get(Parts.PRINCIPAL));
             String.class.cast(parts.get(Parts.AUTH_TYPE));
         } catch (IOException | ClassNotFoundException | RuntimeException | LinkageError
@@ -117,16 +135,41 @@ final class ObjectCodec {
         return parts;
     }
 
-    private ObjectInputStream open(byte[] stream, Pattern classes) throws IOException {
-        ClassLoader loader = Thread.currentThread().getContextClassLoader();
-        return new CustomObjectInputStream(
-                new ByteArrayInputStream(stream), loader, log, classes, false);
+    /** Throws unless each attribute of a stream can be read. */
+    void requireIntact(byte[] stream) throws UndecodableException {
+        try {
+            if (PartReader.read(stream, attributeClasses).values().stream()
+                    .anyMatch(Unreadable.class::isInstance)) {
+                throw new IOException("an attribute cannot be read back");
+            }
+        } catch (IOException | StackOverflowError error) {
+            throw new UndecodableException(error);
+        }
     }
 
-    private static void readParts(ObjectInputStream in, Map<String, Object> parts)
-            throws IOException, ClassNotFoundException {
-        for (int left = (Integer) in.readObject(); left > 0; left--) {
-            parts.put(Objects.requireNonNull((String) in.readObject()), in.readObject());
+    /** Keeps those that a save can carry along, and logs all. */
+    private void sortOutUnreadable(Map<String, Object> parts) throws IOException {
+        Set<byte[]> kept = new HashSet<>();
+        for (Map.Entry<String, Object> part : parts.entrySet()) {
+            if (part.getValue() instanceof Unreadable) {
+                Unreadable value = (Unreadable) part.getValue();
+                String name = "\"" + part.getKey().trim() + "\"";
+                if (Parts.IDENTITY.contains(part.getKey())) {
+                    throw new IOException("the login in " + name + " lacks " + value.reason);
+                }
+                kept.add(value.stream);
+                boolean fits = Parts.isAttribute(part.getKey())
+                        && kept.stream().mapToLong(bytes -> bytes.length).sum() <= CARRIED_LEN_MAX;
+                warnOnce("session attribute " + name + " lacks " + value.reason + ", so it is "
+                        + (fits ? "hidden, and kept for other versions" : "dropped"));
+                part.setValue(fits ? value : null);
+            }
+        }
+    }
+
+    private void warnOnce(String message) {
+        if (warned.size() < WARNINGS_MAX && warned.add(message)) {
+            log.warn(message);
         }
     }
 

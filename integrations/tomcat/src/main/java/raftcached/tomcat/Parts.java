@@ -1,8 +1,12 @@
 package raftcached.tomcat;
 
+import java.security.Principal;
+import java.time.Instant;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
+import java.util.UUID;
 
 /**
  * The names of a session's parts, which are compared and merged one by one.
@@ -20,11 +24,44 @@ final class Parts {
     static final List<String> IDENTITY =
             Arrays.asList(PRINCIPAL, AUTH_TYPE, "SPRING_SECURITY_CONTEXT");
 
+    /** Classes whose equal objects have equal bytes, which never change. */
+    private static final List<Class<?>> IMMUTABLE = Arrays.asList(String.class, Integer.class,
+            Long.class, Boolean.class, Double.class, UUID.class, Instant.class, Locale.class);
+
     private Parts() {
     }
 
     static boolean isAttribute(String name) {
         return !name.startsWith("\0");
+    }
+
+    static boolean isImmutable(Object value) {
+        return value instanceof Enum || IMMUTABLE.contains(value.getClass());
+    }
+
+    /** Tells whether a part goes into the stream of the attributes. */
+    static boolean isSerialized(String name, Object value) {
+        return isAttribute(name) && !(value instanceof Unreadable);
+    }
+
+    /**
+     * Returns whom a part of the identity names, or null for nobody. Other fields of a login may
+     * change without making it another user's. A value of an unknown type counts as a whole.
+     */
+    static Object user(String name, Object value, Long stamp) {
+        if (!IDENTITY.contains(name)) {
+            return null;
+        }
+        if (value instanceof String) {
+            return value;
+        }
+        try {
+            Object user = value instanceof Principal
+                    ? value : value.getClass().getMethod("getAuthentication").invoke(value);
+            return user == null ? null : String.valueOf(((Principal) user).getName());
+        } catch (ReflectiveOperationException | RuntimeException error) {
+            return stamp;
+        }
     }
 
     static boolean hasIdentity(Map<String, ?> parts) {

@@ -104,7 +104,7 @@ final class ResponseGate implements ActionHook, OutputBuffer {
     }
 
     void onEndOfPage() {
-        failureStatus = exchange.save(true);
+        failureStatus = exchange.save(Exchange.Moment.END);
         hasPageEnded = true;
         if (response.isCommitted()) {
             abortIfFailed();
@@ -120,7 +120,8 @@ final class ResponseGate implements ActionHook, OutputBuffer {
             return;
         }
         if (isSaveDue && !hasPageEnded) {
-            failureStatus = exchange.save(false);
+            failureStatus =
+                    exchange.save(isLast ? Exchange.Moment.LAST_BYTE : Exchange.Moment.HEADERS);
             isSaveDue = false;
         }
         if (response.isCommitted()) {

@@ -33,6 +33,8 @@ public final class SessionManager extends ManagerOptions {
     private final AtomicLong failures = new AtomicLong();
     private final LocalCopies copies = new LocalCopies(this);
     private final List<PipelineValve> valves = new ArrayList<>();
+    private final UserSessions userSessions = new UserSessions(this);
+    private volatile boolean hasTestedConnection;
     private volatile SessionStore store;
     private volatile ObjectCodec codec;
 
@@ -45,7 +47,7 @@ public final class SessionManager extends ManagerOptions {
         return "raftcached";
     }
 
-    /** Returns how many changes have lost against an overlapping change on another Tomcat. */
+    /** Returns how many changes have met an overlapping change on another Tomcat. */
     public long getConflicts() {
         return conflicts.get();
     }
@@ -53,6 +55,24 @@ public final class SessionManager extends ManagerOptions {
     /** Returns how many pages, refreshes and background tasks have failed in the store. */
     public long getFailures() {
         return failures.get();
+    }
+
+    /** Returns the means to find and end the sessions of a user. */
+    public UserSessions userSessions() {
+        return userSessions;
+    }
+
+    /** Returns null if the cluster answers a read, or else the reason. */
+    public String testConnection() {
+        if (!getState().isAvailable()) {
+            return "the session manager is not running";
+        }
+        try {
+            store.missing(Collections.singleton("test"));
+            return null;
+        } catch (StoreException error) {
+            return error.getMessage();
+        }
     }
 
     /**
@@ -72,6 +92,9 @@ public final class SessionManager extends ManagerOptions {
     @Override
     public Session createSession(String wantedId) {
         Exchange exchange = Exchange.current();
+        if (exchange != null && exchange.showsErrorPage()) {
+            return super.createSession(null);
+        }
         Session hidden = exchange == null ? null : findSession(exchange.reveal());
         if (hidden != null) {
             return hidden;
@@ -104,6 +127,10 @@ public final class SessionManager extends ManagerOptions {
     @Override
     public void backgroundProcess() {
         if (getState().isAvailable()) {
+            if (!hasTestedConnection) {
+                hasTestedConnection = true;
+                logConnectionTest();
+            }
             copies.saveAll();
             super.backgroundProcess();
         }
@@ -231,6 +258,16 @@ public final class SessionManager extends ManagerOptions {
     ClusterSession publish(ClusterSession copy) {
         Session first = sessions.putIfAbsent(copy.getIdInternal(), copy);
         return first == null ? copy : (ClusterSession) first;
+    }
+
+    /** Runs after the start, which must not wait for an agent. */
+    private void logConnectionTest() {
+        String error = testConnection();
+        if (error == null) {
+            log.info("raftcached at " + getAddress() + " answers " + application());
+        } else {
+            log.warn("pages of " + application() + " that need a session will fail: " + error);
+        }
     }
 
     private ClusterSession loadCopy(String id) throws UndecodableException {

@@ -1,6 +1,8 @@
 package raftcached.tomcat;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static java.util.concurrent.TimeUnit.SECONDS;
 
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
@@ -9,6 +11,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
 import java.util.Collection;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Map;
@@ -22,6 +25,11 @@ import java.util.zip.GZIPOutputStream;
 final class SessionStore implements Closeable {
     /** MSM keeps the last access of a non-sticky session in a second item with this prefix. */
     private static final String VALIDITY = "validity:";
+    /** An empty item with this prefix tells that a session has left its ID, and has not ended. */
+    private static final String MOVED = "raftcached:moved:";
+    private static final String LOCK = "raftcached:lock:";
+    /** Ten of Tomcat's searches for ended sessions, at their default interval. */
+    private static final long MOVED_TTL = 600;
     private static final int KEY_LEN_MAX = 250 - VALIDITY.length();
     private static final Pattern PRINTABLE = Pattern.compile("[!-~]+");
     /** The flag of a compressed value, as in spymemcached. */
@@ -86,6 +94,58 @@ final class SessionStore implements Closeable {
         return client.delete(key(id), casUnique);
     }
 
+    void markMoved(String id) {
+        client.write(sideKey(MOVED, id), new Client.Item(new byte[0], null, MOVED_TTL, 0), null);
+    }
+
+    boolean hasMoved(String id) {
+        return exists(sideKey(MOVED, id));
+    }
+
+    /** See {@link Client#tryLock}. */
+    String lock(String id, int ttl) {
+        return client.tryLock(sideKey(LOCK, id), ttl);
+    }
+
+    boolean isLocked(String id) {
+        return exists(sideKey(LOCK, id));
+    }
+
+    void unlock(String id, String casUnique) {
+        client.deleteWithoutWaiting(sideKey(LOCK, id), casUnique);
+    }
+
+    /** Returns a time for which no Tomcat has used a session, or 0 if that is unknown. */
+    long leastIdleMs(String id) {
+        try {
+            Found found = read(id);
+            if (found == null || found.stored.timeout <= 0) {
+                return 0;
+            }
+            // A page that only reads stores its time only when the slack is used.
+            long slackS = Expiry.ttl(found.stored.timeout) - found.stored.timeout + 1;
+            long latestMs = found.stored.accessedMs + SECONDS.toMillis(slackS);
+            return Math.max(0, System.currentTimeMillis() - latestMs);
+        } catch (StoreException | UndecodableException error) {
+            return 0;
+        }
+    }
+
+    /** Returns the item that lists a user's sessions, or null. */
+    Client.Item getList(String user) {
+        return client.get(listKey(user), null);
+    }
+
+    /** Replaces the list that was read, which may be null. */
+    Client.Outcome writeList(String user, byte[] value, long ttl, Client.Item read) {
+        Client.Item list = new Client.Item(value, null, ttl, 0);
+        return client.write(listKey(user), list, read == null ? null : read.casUnique).outcome;
+    }
+
+    Waiters waiters() {
+        return client.waiters;
+    }
+
     /** Returns those of the IDs that have no item. */
     Set<String> missing(Collection<String> ids) {
         Map<String, String> byKey = new HashMap<>();
@@ -106,6 +166,20 @@ final class SessionStore implements Closeable {
                     + " ASCII characters without spaces");
         }
         return prefix + id;
+    }
+
+    /** Has the prefix, so that the nodes protect the list as they protect a session. */
+    private String listKey(String user) {
+        return key("user:" + Long.toHexString(ObjectCodec.digest(user.getBytes(UTF_8))));
+    }
+
+    private boolean exists(String key) {
+        return client.missing(Collections.singleton(key)).isEmpty();
+    }
+
+    /** Returns a key that does not look like a session's, and does not reveal the ID. */
+    private String sideKey(String kind, String id) {
+        return kind + Long.toHexString(ObjectCodec.digest(key(id).getBytes(UTF_8)));
     }
 
     /** Non-sticky MSM keeps an item for twice the timeout, so its existence proves nothing. */

@@ -1,6 +1,7 @@
 package raftcached.tomcat;
 
 import java.io.IOException;
+import java.util.Arrays;
 import java.util.regex.Pattern;
 import org.apache.catalina.Context;
 import org.apache.catalina.connector.Request;
@@ -15,6 +16,8 @@ final class SessionValve extends PipelineValve {
     private final SessionManager manager;
     private final Context context;
     private final Pattern staticFiles;
+    /** Null before the first request, because listeners are added until the start has ended. */
+    private volatile Boolean hasRequestListener;
 
     SessionValve(SessionManager manager) {
         super(manager.getContext().getParent());
@@ -52,6 +55,9 @@ final class SessionValve extends PipelineValve {
                 }
             } finally {
                 Exchange.setCurrent(outer);
+                if (outer != exchange) {
+                    exchange.releaseLocks();
+                }
             }
         }
     }
@@ -65,8 +71,19 @@ final class SessionValve extends PipelineValve {
         LoginConfig login = context.getLoginConfig();
         boolean hasLogin = login != null && login.getAuthMethod() != null
                 && !login.getAuthMethod().equals("NONE");
-        return (!hasLogin || context.getResources().getResource(path).isFile())
+        // Request listeners, such as CDI's, run before the authenticator and remember a miss.
+        boolean mayHide = !hasLogin && !hasRequestListener();
+        return (mayHide || context.getResources().getResource(path).isFile())
                 && context.getRealm().findSecurityConstraints(request, context) == null;
+    }
+
+    private boolean hasRequestListener() {
+        if (hasRequestListener == null) {
+            hasRequestListener = Arrays.stream(context.getApplicationEventListeners())
+                    .flatMap(listener -> Arrays.stream(listener.getClass().getMethods()))
+                    .anyMatch(method -> method.getName().equals("requestInitialized"));
+        }
+        return hasRequestListener;
     }
 
     /** Lets filters and servlets see the session that a static file hides from Tomcat itself. */

@@ -75,7 +75,7 @@ final class Snapshot {
             }
             try {
                 if (attempt > 1) {
-                    session.owner().codec().decode(StoredSession.parse(snapshot.value));
+                    session.owner().codec().requireIntact(snapshot.attributes);
                     return snapshot;
                 }
             } catch (UndecodableException error) {
@@ -96,7 +96,7 @@ final class Snapshot {
         Outline rest = new Outline();
         int count = 0;
         for (Changes.Part part : parts.values()) {
-            if (part.stamp != null && Parts.isAttribute(part.name)) {
+            if (part.stamp != null && Parts.isSerialized(part.name, part.value)) {
                 count++;
                 rest.addObject(part.name);
                 if (part.outline == null) {

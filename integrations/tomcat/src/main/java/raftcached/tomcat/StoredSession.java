@@ -7,8 +7,10 @@ import java.io.DataOutputStream;
 import java.io.IOException;
 import java.io.StreamCorruptedException;
 import java.nio.ByteBuffer;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 
@@ -27,6 +29,9 @@ import java.util.Map;
  * trailer     8  revision          text  version of the application
  *           4+n  object stream with the container's parts
  *             4  count of stamps, each a text and 8 bytes
+ *                any number of carried streams, which the manager of 0.5.0 ignores:
+ *           4+n    object stream
+ *             4    count of the attributes to take from it, each a text
  *             4  offset of the trailer
  *             8  "rcsess01"
  * </pre>
@@ -56,6 +61,8 @@ final class StoredSession {
     byte[] containerParts;
     /** The digest that each part had on the Tomcat that last changed it. */
     Map<String, Long> stamps = new HashMap<>();
+    /** Earlier streams, each with the attributes in it that a writer could not read. */
+    Map<byte[], List<String>> carried = new IdentityHashMap<>();
 
     static StoredSession parse(byte[] value) throws UndecodableException {
         try {
@@ -136,6 +143,14 @@ final class StoredSession {
             out.writeUTF(stamp.getKey());
             out.writeLong(stamp.getValue());
         }
+        for (Map.Entry<byte[], List<String>> stream : carried.entrySet()) {
+            out.writeInt(stream.getKey().length);
+            out.write(stream.getKey());
+            out.writeInt(stream.getValue().size());
+            for (String name : stream.getValue()) {
+                out.writeUTF(name);
+            }
+        }
         out.writeInt(headerLen + attributes.length);
         out.writeLong(MAGIC);
         return value.toByteArray();
@@ -165,6 +180,13 @@ final class StoredSession {
         containerParts = readBytes(in, in.readInt());
         for (int left = in.readInt(); left > 0; left--) {
             stamps.put(in.readUTF(), in.readLong());
+        }
+        while (in.available() > 0) {
+            List<String> names = new ArrayList<>();
+            carried.put(readBytes(in, in.readInt()), names);
+            for (int left = in.readInt(); left > 0; left--) {
+                names.add(in.readUTF());
+            }
         }
     }
 

@@ -1,10 +1,7 @@
 package raftcached.tomcat;
 
-import static java.util.concurrent.TimeUnit.MILLISECONDS;
-
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.locks.ReentrantLock;
 
 /**
  * Keeps one live session in step with its item. Its reads and saves queue; its pages do not.
@@ -23,7 +20,7 @@ final class Synchronizer {
     private final SessionManager manager;
     private final SessionStore store;
     private final Changes changes;
-    private final ReentrantLock lock = new ReentrantLock(true);
+    private final Turn.Lock lock = new Turn.Lock();
 
     // Written under the lock.
     private volatile State state = State.CURRENT;
@@ -35,6 +32,7 @@ final class Synchronizer {
     // Read and written under the lock.
     private final KnownItem item;
     private long revision;
+    private String lossReason;
 
     Synchronizer(ClusterSession session, SessionManager manager) {
         this.session = session;
@@ -67,9 +65,9 @@ final class Synchronizer {
 
     /** Fills an empty session, and returns the copy that then serves its ID. */
     ClusterSession load(SessionStore.Found found) throws UndecodableException {
-        Turn turn = new Turn(lock, manager);
+        Turn turn = Turn.take(lock, manager);
         try {
-            changes.reset(decode(found));
+            changes.reset(changes.decode(found.stored));
             remember(found);
             ClusterSession published = manager.publish(session);
             if (published == session) {
@@ -84,7 +82,7 @@ final class Synchronizer {
 
     /** Brings the session up to date for a new page, and tells whether it still has this ID. */
     boolean revalidate(String id) throws UndecodableException {
-        Turn turn = new Turn(lock, manager);
+        Turn turn = Turn.take(lock, manager);
         try {
             if (!hasEnded() && id.equals(storedId) && isStored()) {
                 refresh(pull());
@@ -95,16 +93,55 @@ final class Synchronizer {
         }
     }
 
+    KnownItem item() {
+        return item;
+    }
+
+    /** Tells whether this thread is inside a read or a save, as a listener may be. */
+    boolean hasTurn() {
+        return lock.isHeldByCurrentThread();
+    }
+
+    /** Reads the item again. A failure is only logged, because the next save checks again. */
+    void catchUp() {
+        try {
+            Turn turn = Turn.takeUnlessStuck(lock, manager);
+            if (turn == null) {
+                return;
+            }
+            try {
+                if (isCurrent() && isStored()) {
+                    pull();
+                }
+            } finally {
+                turn.end();
+            }
+        } catch (StoreException | UndecodableException error) {
+            manager.report("a copy of a session may be outdated", error);
+        }
+    }
+
     /** Stores the changes, or throws if any may have been dropped since {@link #losses}. */
     void save(int lossesBefore, boolean isEndOfPage) {
-        Turn turn = new Turn(lock, manager);
+        save(Turn.take(lock, manager), lossesBefore, isEndOfPage);
+    }
+
+    /** Like {@link #save}, for a page that saves again before its last byte. */
+    void saveUnlessStuck(int lossesBefore) {
+        // The cookie of a new ID must not leave before its item is stored.
+        Turn turn = isStored() ? Turn.takeUnlessStuck(lock, manager) : Turn.take(lock, manager);
+        if (turn != null) {
+            save(turn, lossesBefore, false);
+        }
+    }
+
+    private void save(Turn turn, int lossesBefore, boolean isEndOfPage) {
         try {
-            if (state == State.STALE || losses != lossesBefore) {
-                throw new StoreException("an earlier write of this session has failed");
-            }
+            requireNoLoss(lossesBefore);
             if (isCurrent()) {
                 saveChanges(session.usage().fetched(isEndOfPage));
             }
+            requireNoLoss(lossesBefore);
             if (isEndOfPage && isCurrent() && isStored()) {
                 refreshAfterPage();
             }
@@ -117,7 +154,7 @@ final class Synchronizer {
         if (hasEnded()) {
             return;
         }
-        Turn turn = new Turn(lock, manager);
+        Turn turn = Turn.take(lock, manager);
         try {
             if (storedId != null) {
                 store.delete(storedId, null);
@@ -148,7 +185,7 @@ final class Synchronizer {
 
     /** Takes note that an ID has no item, which is harmless if the session has left that ID. */
     void onMissing(String id) {
-        Turn turn = new Turn(lock, manager);
+        Turn turn = Turn.take(lock, manager);
         try {
             if (!hasEnded() && id.equals(storedId)) {
                 state = State.VANISHED;
@@ -158,9 +195,15 @@ final class Synchronizer {
         }
     }
 
+    private void requireNoLoss(int lossesBefore) {
+        if (state == State.STALE || losses != lossesBefore) {
+            throw new StoreException(lossReason);
+        }
+    }
+
     private void saveChanges(Set<String> fetched) {
         try {
-            long deadline = deadline();
+            Deadline deadline = new Deadline(manager);
             while (isCurrent()) {
                 Map<String, Changes.Part> scanned = changes.scan(fetched);
                 if (isStored() && !changes.exist(scanned)) {
@@ -175,9 +218,13 @@ final class Synchronizer {
                 } else if (write(scanned, fetched)) {
                     return;
                 } else {
-                    requireTime(deadline);
+                    deadline.requireTime();
                 }
             }
+        } catch (Changes.Conflict conflict) {
+            becomeStale();
+            manager.countConflicts(1);
+            throw new StoreException(conflict.getMessage());
         } catch (UndecodableException error) {
             becomeStale();
             throw new StoreException("another Tomcat has stored an undecodable session", error);
@@ -222,11 +269,13 @@ final class Synchronizer {
             throw new StoreException("another session has the new ID");
         }
         String oldId = storedId;
-        long deadline = deadline();
+        Deadline deadline = new Deadline(manager);
         for (SessionStore.Found old = store.read(oldId); isOurs(old); old = store.read(oldId)) {
-            if (old.stored.revision != revision && changes.hasOtherIdentity(decode(old))) {
+            if (old.stored.revision != revision
+                    && changes.hasOtherIdentity(changes.decode(old.stored))) {
                 break;
             }
+            store.markMoved(oldId);
             // If the delete fails, the old ID may be gone, so the user must get the new one.
             storedId = snapshot.id;
             Client.Outcome outcome = store.delete(oldId, old.item.casUnique);
@@ -235,7 +284,7 @@ final class Synchronizer {
                 return;
             }
             storedId = oldId;
-            requireTime(deadline);
+            deadline.requireTime();
         }
         // A logout or another login came first, and the new ID must not undo it.
         store.delete(snapshot.id, null);
@@ -264,11 +313,11 @@ final class Synchronizer {
         }
         boolean isReloaded = state == State.STALE || found.stored.revision != revision;
         if (state == State.STALE) {
-            changes.reset(decode(found));
+            changes.reset(changes.decode(found.stored));
             losses++;
             state = State.CURRENT;
         } else if (isReloaded) {
-            manager.countConflicts(changes.merge(decode(found), fetched));
+            merge(changes.decode(found.stored), fetched);
         }
         remember(found);
         if (isReloaded) {
@@ -276,18 +325,22 @@ final class Synchronizer {
         }
     }
 
+    private void merge(Map<String, Changes.Part> remote, Set<String> fetched) {
+        try {
+            manager.countConflicts(changes.merge(remote, fetched));
+        } catch (Changes.Conflict conflict) {
+            // The running pages fail, but not one that only begins with this read.
+            changes.reset(remote);
+            losses++;
+            lossReason = conflict.getMessage();
+            manager.countConflicts(1);
+        }
+    }
+
     /** Applications that share a cookie reuse an ID after a logout, but for another session. */
     private boolean isOurs(SessionStore.Found found) {
         long createdMs = session.getCreationTimeInternal();
         return found != null && (storedId == null || found.stored.createdMs == createdMs);
-    }
-
-    private Map<String, Changes.Part> decode(SessionStore.Found found) throws UndecodableException {
-        try {
-            return changes.describe(manager.codec().decode(found.stored), found.stored.stamps);
-        } catch (StoreException error) {
-            throw new UndecodableException(error);
-        }
     }
 
     private void remember(SessionStore.Found found) {
@@ -328,6 +381,7 @@ final class Synchronizer {
 
     private void becomeStale() {
         losses++;
+        lossReason = "an earlier write of this session has failed";
         // No browser learns an ID that was not stored. An old ID keeps its item.
         state = storedId == null ? State.VANISHED : State.STALE;
         if (storedId != null && !isStored()) {
@@ -337,16 +391,6 @@ final class Synchronizer {
 
     private boolean hasEnded() {
         return state == State.VANISHED || state == State.DELETED;
-    }
-
-    private long deadline() {
-        return System.nanoTime() + MILLISECONDS.toNanos(manager.getOperationTimeout());
-    }
-
-    private static void requireTime(long deadline) {
-        if (System.nanoTime() - deadline > 0) {
-            throw new StoreException("other Tomcats kept writing first until operationTimeout");
-        }
     }
 
     private enum State { CURRENT, STALE, VANISHED, DELETED }

@@ -17,6 +17,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 
 /** The memcached commands that the manager sends, without a clock, and with scripted replies. */
 final class FakeServer implements Closeable {
@@ -28,6 +29,8 @@ final class FakeServer implements Closeable {
     final AtomicInteger connections = new AtomicInteger();
     /** The bytes of all replies. */
     final AtomicInteger sentLen = new AtomicInteger();
+    /** Runs in place of the next delete, and returns the reply. */
+    volatile Supplier<String> onNextDelete;
     volatile int valueLenMax = Integer.MAX_VALUE;
     /** Like memcached 1.6.18, the server then has no {@code xs}, and never omits a value. */
     volatile boolean isMemcached;
@@ -109,6 +112,11 @@ final class FakeServer implements Closeable {
                     + "\r\n" + new String(item.value, ISO_8859_1);
         }
         if (words[0].equals("md")) {
+            Supplier<String> script = onNextDelete;
+            onNextDelete = null;
+            if (script != null) {
+                return script.get();
+            }
             if (item != null && compared != null && !matches) {
                 return "EX";
             }

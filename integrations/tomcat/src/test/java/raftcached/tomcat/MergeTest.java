@@ -3,7 +3,11 @@ package raftcached.tomcat;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.Serializable;
+import java.security.Principal;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
@@ -63,16 +67,79 @@ class MergeTest extends TwoManagers {
     }
 
     @Test
-    void theLaterSaveWinsAlsoIfAnotherPageHasReloadedTheAttribute() {
-        String id = create(one, "cart", new ArrayList<>());
-        Page slow = open(one, id);
-        Collection<Object> cart = slow.collection("cart");
-        open(other, id).set("cart", Arrays.asList("jam")).end();
-        assertEquals(Arrays.asList("jam"), read(one, id, "cart"));
-        cart.add("tea");
-        slow.end();
-        assertEquals(Arrays.asList("tea"), read(other, id, "cart"));
-        assertEquals(1, one.getConflicts());
+    void theLaterOfTwoChangesInPlaceFails() {
+        // A third page reads the session again before the slow one changes it, after, or never.
+        for (int reloadStep = 0; reloadStep < 3; reloadStep++) {
+            String id = create(one, "cart", new ArrayList<>());
+            Page slow = open(one, id);
+            Collection<Object> cart = slow.collection("cart");
+            Page quick = open(other, id);
+            quick.collection("cart").add("tea");
+            quick.end();
+            if (reloadStep == 0) {
+                assertEquals(Arrays.asList("tea"), read(one, id, "cart"));
+            }
+            cart.add("tea");
+            if (reloadStep == 1) {
+                assertEquals(Arrays.asList("tea"), read(one, id, "cart"));
+            }
+            String message = assertThrows(StoreException.class, slow::end).getMessage();
+            assertTrue(message.contains("\"cart\""), message);
+            assertEquals(Arrays.asList("tea"), read(one, id, "cart"));
+            assertEquals(reloadStep + 1, one.getConflicts());
+        }
+    }
+
+    @Test
+    void aChangedFieldOfTheLoginIsNoOtherUser() {
+        String id = create(one, USER, new Login());
+        Page cart = open(one, id).set("cart", "tea");
+        Page profile = open(other, id);
+        ((Login) profile.session.getAttribute(USER)).visits++;
+        profile.end();
+        cart.end();
+        assertEquals("tea", read(other, id, "cart"));
+        assertEquals(1, ((Login) read(one, id, USER)).visits);
+    }
+
+    @Test
+    void workOutsideAPageSeesTheChangesOfOtherTomcats() {
+        String id = create(one, "cart", "tea");
+        ClusterSession kept = (ClusterSession) one.findSession(id);
+        open(other, id).set("cart", "jam").end();
+        assertEquals("jam", kept.getAttribute("cart"));
+    }
+
+    @Test
+    void aRotationDoesNotUndoALogoutDuringALostQuorum() {
+        String id = create(one, USER, "ada");
+        Page page = open(one, id);
+        one.rotateSessionId(page.session);
+        server.onNextDelete = () -> {
+            server.items.remove(PREFIX + id);
+            return "SERVER_ERROR no quorum";
+        };
+        page.end();
+        assertEquals(Collections.emptySet(), sessionKeys());
+    }
+
+    @Test
+    void headersDoNotWaitForASaveThatWaitsForThePage() throws InterruptedException {
+        String id = create(one, "set", Collections.synchronizedSet(new HashSet<>()));
+        Page printing = open(one, id);
+        Page ending = open(one, id);
+        Thread saver = new Thread(ending::end);
+        synchronized (printing.collection("set")) {
+            saver.start();
+            while (saver.getState() != Thread.State.BLOCKED) {
+                Thread.yield();
+            }
+            printing.collection("set").add("tea");
+            printing.session.synchronizer().saveUnlessStuck(0);
+        }
+        saver.join();
+        printing.end();
+        assertEquals(Collections.singleton("tea"), read(other, id, "set"));
     }
 
     @Test
@@ -110,7 +177,7 @@ class MergeTest extends TwoManagers {
         open(other, id).set("planted", true).end();
         login.end();
         assertNull(read(other, newId, "planted"));
-        assertEquals(Collections.singleton(PREFIX + newId), server.items.keySet());
+        assertEquals(Collections.singleton(PREFIX + newId), sessionKeys());
     }
 
     @Test
@@ -160,5 +227,21 @@ class MergeTest extends TwoManagers {
         assertEquals(200, ((Map<?, ?>) read(other, id, "0")).size());
         assertEquals(200, ((Map<?, ?>) read(one, id, "1")).size());
         assertEquals(0, one.getConflicts() + other.getConflicts());
+    }
+
+    private Set<String> sessionKeys() {
+        Set<String> keys = new HashSet<>(server.items.keySet());
+        keys.removeIf(key -> !key.startsWith(PREFIX));
+        return keys;
+    }
+
+    /** Has the shape of Spring Security's context. */
+    public static final class Login implements Serializable {
+        private static final long serialVersionUID = 1L;
+        private int visits;
+
+        public Principal getAuthentication() {
+            return () -> "ada";
+        }
     }
 }

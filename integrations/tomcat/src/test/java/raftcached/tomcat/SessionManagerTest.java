@@ -69,7 +69,7 @@ class SessionManagerTest extends TwoManagers {
         assertNull(read(one, id, "private"));
         open(one, id).set("shared", "y").end();
         assertEquals("xy", "" + read(strict, id, "private") + read(strict, id, "shared"));
-        assertNull(strict.findSession(create(one, "shared", new ArrayList<>())));
+        assertNull(read(strict, create(one, "shared", new ArrayList<>()), "shared"));
     }
 
     @Test
@@ -89,6 +89,28 @@ class SessionManagerTest extends TwoManagers {
         Page page = open(one, id).set("b", new Faulty(100, new IllegalStateException()));
         assertThrows(StoreException.class, page::end);
         assertNull(read(one, id, "b"));
+    }
+
+    @Test
+    void anAttributeThatIsNotSerializableFailsItsPageWithTheRemedy() {
+        String id = create(one, "cart", new ArrayList<>(Arrays.asList("tea")));
+        Page page = open(one, id);
+        page.collection("cart").add(new Object());
+        String message = assertThrows(StoreException.class, page::end).getMessage();
+        assertTrue(message.matches(".*\"cart\".*java.lang.Object.*localAttributes"), message);
+        assertEquals(Arrays.asList("tea"), read(one, id, "cart"));
+    }
+
+    @Test
+    void aSessionIsIdleOnlyIfNoTomcatHasUsedIt() {
+        String id = create(one, "a", 1);
+        ClusterSession copy = (ClusterSession) one.findSession(id);
+        long hourAgoMs = System.currentTimeMillis() - 3_600_000;
+        copy.setCreationTime(hourAgoMs);
+        assertEquals(0, copy.getIdleTimeInternal());
+        byte[] value = server.items.get(PREFIX + id).value;
+        server.put(PREFIX + id, StoredSession.withAccess(value, hourAgoMs), 0);
+        assertTrue(copy.getIdleTimeInternal() > 3_500_000);
     }
 
     @Test
@@ -113,7 +135,10 @@ class SessionManagerTest extends TwoManagers {
 
     @Test
     void crawlersDoNotDisplaceTheCopiesOfUsers() throws LifecycleException {
-        SessionManager small = start(manager -> manager.setMaxLocalSessions(5));
+        SessionManager small = start(manager -> {
+            manager.setMaxLocalSessions(5);
+            manager.setLocalAttributes("local");
+        });
         String id = create(small, "local", new Object());
         Object local = read(small, id, "local");
         for (int page = 0; page < 20; page++) {
