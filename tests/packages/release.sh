@@ -57,6 +57,7 @@ check_libraries() {
     # Class files of version 52 run on Java 8.
     javap -verbose -classpath "$jar" raftcached.tomcat.SessionManager | grep 'major version: 52$'
     diff /dev/null <(jar --list --file "$jar" | grep -vE '^(raftcached|META-INF)/')
+    jar --list --file "$release/raftcached-spring-boot-starter-$version.jar" | grep '[.]imports$'
     [ "$(php -d "auto_prepend_file=$handler" -d session.save_path="$scratch/socket" \
         <<< '<?php echo session_module_name();')" = user ]
     python3 -m zipfile --extract "$release/raftcached-session-php-$version.zip" "$scratch/composer"

@@ -1,12 +1,11 @@
-"""Tomcat's own examples, unchanged, and Spring Boot with Spring Security."""
+"""Tomcat's own examples, unchanged."""
 
-import re
 import shutil
 import socket
 
 import cluster
 from browser import TIMEOUT_S
-from sites import INSTALLED, JAVA, PASSWORD, Site, Tomcat, User, block, expect
+from sites import Site, User, block, expect
 
 PROTECTED = "/examples/jsp/security/protected"
 GAME = "/examples/jsp/num"
@@ -57,50 +56,6 @@ def a_logout_closes_a_websocket_on_the_other_tomcat(site: Site) -> None:
         expect(replies.read(4), b"\x81\2hi")
         user.visit(site.b, "index.jsp?logoff=true", PROTECTED)
         expect(replies.read(1)[0], WEBSOCKET_CLOSE)
-
-
-def start_spring(site: Site) -> None:
-    site.start_store()
-    for tomcat in site.tomcats:
-        tomcat.use_proxy()
-        tomcat.process.argv = [
-            *JAVA,
-            *(f"-Dagent={tomcat.address}", f"-Djava.io.tmpdir={tomcat.base}"),
-            *("-jar", f"{INSTALLED}/spring/target/shop-0.jar"),
-            *(f"--server.port={tomcat.port}", f"--server.address={cluster.HOST}"),
-            *("--spring.security.user.name=ada", f"--spring.security.user.password={PASSWORD}"),
-        ]
-        tomcat.process.start()
-    for tomcat in site.tomcats:
-        tomcat.wait_serving("/login")
-
-
-def submit(user: User, first: Tomcat, second: Tomcat, form: str) -> None:
-    """Loads a form on one server, and posts it with its CSRF token to another."""
-    token = re.findall(r'name="_csrf"[^>]* value="(.*?)"', user.do(first, form, ""))[0]
-    fields = f"username=ada&password={PASSWORD}&_csrf={token}"
-    assert user.request(second.port, f"/{form}", fields)[0] in (204, 302)
-
-
-def spring_keeps_a_login_and_a_bean(site: Site) -> None:
-    user = User()
-    submit(user, site.a, site.b, "login")
-    for count, tomcat in enumerate(site.tomcats * 2, 1):
-        expect(user.do(tomcat, "click", ""), f"ada {count}")
-    assert b"SPRING_SECURITY_CONTEXT" in site.ask(f"get sess:shop:{user.id}")
-    for path in ("", "avatar.png"):
-        site.a.verbs()
-        expect((user.do(site.a, path, ""), site.a.verbs()), ("ada 4", ["mg"]))
-
-    site.b.agent.kill()
-    expect([user.visit(site.b, path, "")[0] for path in ("", "avatar.png")], [503, 500])
-    site.b.agent.start()
-    expect(user.do(site.a, "", ""), "ada 4")
-    cluster.wait_until("the agent", lambda: user.visit(site.b, "", "")[0] == 200, TIMEOUT_S)
-
-    old = user.copy()
-    submit(user, site.a, site.b, "logout")
-    assert old.visit(site.a, "", "")[0] in (302, 401)
 
 
 EXAMPLES = [a_login_and_a_game_live_in_the_cluster, a_logout_closes_a_websocket_on_the_other_tomcat]

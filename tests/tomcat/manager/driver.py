@@ -1,7 +1,8 @@
 """Runs suites on two real Tomcats. Start it with run.sh.
 
 By default, all suites run except the benchmarks `speed` and `cpu`, and the rivals: `standard`,
-`msm`, `redisson` and `redisson-memory`. With QUICK=1, `contract` and `large` run on Tomcat 10.
+`msm`, `redisson` and `redisson-memory`. With QUICK=1, `contract`, `large`, `spring` and `frameworks`
+run on Tomcat 10.
 """
 
 import argparse
@@ -23,12 +24,14 @@ import cluster
 import contract
 import crawlers
 import faults
+import frameworks
 import large
 import moving
 import responses
 import rivals
 import situations
 import speed
+import spring_boot
 from deployment import Deployment
 from sites import Site, block, with_options
 
@@ -51,7 +54,8 @@ def start_contract(site: Site) -> None:
         tomcat.deploy("webapps/other")
         tomcat.deploy("second/ROOT")
     site.start_store()
-    options = {"maxLocalSessions": contract.LOCAL_MAX, "processExpiresFrequency": 1}
+    options: dict[str, object] = {"maxLocalSessions": contract.LOCAL_MAX}
+    options |= {"localAttributes": "handle", "processExpiresFrequency": 1}
     site.run(with_options(block("manager"), **options), has_route=True)
 
 
@@ -72,12 +76,12 @@ TESTS = {
     "faults": Suite(faults.start, faults.ALL, nodes=Deployment),
     "examples": Suite(applications.start_examples, applications.EXAMPLES),
     "moving": Suite(Site.start_store, moving.ALL, "msm"),
-    "spring": Suite(
-        applications.start_spring, [applications.spring_keeps_a_login_and_a_bean], "spring", [11]
-    ),
+    "spring": Suite(spring_boot.start, spring_boot.ALL, "spring", [10, 11]),
+    "frameworks": Suite(frameworks.start, frameworks.ALL, "frameworks", [10]),
     "large": Suite(large.start, large.ALL, "release", [10]),
     "crawlers": Suite(Site.start_store, crawlers.ALL, majors=[10], nodes=crawlers.small_cluster),
 }
+QUICK_TESTS = ["contract", "large", "spring", "frameworks"]
 SUITES = TESTS | {
     "speed": Suite(speed.start, [speed.store_time], "msm", [9], Deployment),
     "cpu": Suite(Site.start_store, [speed.cpu_time], "release", [10]),
@@ -136,7 +140,7 @@ def main() -> int:
         parser.error(f"there is no suite {unknown.pop()}: choose from {', '.join(SUITES)}")
     is_quick = bool(os.environ.get("QUICK"))
     report = cluster.Report()
-    for name in arguments.suites or (["contract", "large"] if is_quick else TESTS):
+    for name in arguments.suites or (QUICK_TESTS if is_quick else TESTS):
         suite = SUITES[name]
         if suite.needs == "release" and not has_last_release():
             if not arguments.needs:
@@ -144,7 +148,7 @@ def main() -> int:
             continue
         for major in arguments.tomcat or ([10] if is_quick else suite.majors):
             if arguments.needs:
-                print(f"tomcat {major}\n{suite.needs} {'' if name == 'spring' else major}")
+                print(f"tomcat {major}\n{suite.needs} {major}")
             else:
                 play(report, name, major, arguments.only)
     return 0 if arguments.needs else report.finish()

@@ -49,15 +49,27 @@ install_release() {
     cp "$1"/integrations/tomcat/target/*.jar "$1"
 }
 
-install_spring() {
-    cp "$RAFTCACHED_TOMCAT_JAR" "$1"
+install_starter() {
+    mvn -q -B -f "$library/../pom.xml" -Dmaven.test.skip package
+    cp "$RAFTCACHED_TOMCAT_JAR" "$library/../spring-boot/target/${jar/tomcat/spring-boot-starter}" "$1"
     env -C "$1" sh -ec "$(block spring manager-install)"
-    block spring manager-dependency | sed '/<dependencies>/r /dev/stdin' "$2" > "$1/pom.xml"
+}
+
+# The version of Spring Boot is the one that has this major version of Tomcat.
+install_spring() {
+    local boot=([10]=3.5.16 [11]=4.2.0)
+    block spring manager-dependency | sed '/<dependencies>/r /dev/stdin' "$2" |
+        sed "s/BOOT_VERSION/${boot[major]}/" > "$1/pom.xml"
     install -D -t "$1/src/main/java/shop" "$here/spring/Application.java"
-    { echo 'package shop;' && block spring manager; } |
-        sed 's/"127.0.0.1:11211"/System.getProperty("agent")/' \
-            > "$1/src/main/java/shop/ClusterSessions.java"
+    block spring manager | install -D /dev/stdin "$1/src/main/resources/application.properties"
     mvn -q -B -f "$1/pom.xml" package
+}
+
+install_frameworks() {
+    local name
+    cp -r "$installed/tomcat$major"/{bin,conf,lib} "$1"
+    cp -r "$here/frameworks" "$1"
+    for name in faces wicket; do mvn -q -B -f "$1/frameworks/$name/pom.xml" package; done
 }
 
 if [ "${1-}" = unit ]; then
@@ -80,8 +92,13 @@ export PYTHONPATH="$root/tests/shared:$root/tests/stores:$root/tests/stores/slow
 needs=$(python3 -B "$here/driver.py" --needs "$@")
 while read -r name major; do
     case $name in
-        spring) files=("$here"/spring/{pom.xml,*.java} "$root/docs/sessions/spring.md"
-            "$RAFTCACHED_TOMCAT_JAR") ;;
+        spring)
+            mapfile -t files < <(find "$library/../spring-boot"/{pom.xml,src} -type f | sort)
+            files+=("$root/docs/sessions/spring.md" "$RAFTCACHED_TOMCAT_JAR")
+            cached "$installed/starter" install_starter "${files[@]}"
+            files=("$here"/spring/{pom.xml,*.java} "${files[@]}")
+            ;;
+        frameworks) mapfile -t files < <(find "$here/frameworks" -type f | sort) ;;
         release) files=("$root/tests/versions.txt") ;;
         redisson) files=("$here"/{redisson.xml,run.sh}) ;;
         *) files=("$here/run.sh") ;;

@@ -138,7 +138,7 @@ mod tests {
             (Generated::Rack, false, "Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
             (Generated::Spring, false, "(\"10.0.0.7\", 11300)"),
             (Generated::TomcatManager, false, "address=\"10.0.0.7:11300\""),
-            (Generated::SpringManager, false, "setAddress(\"10.0.0.7:11300\")"),
+            (Generated::SpringManager, false, "raftcached.session.address=10.0.0.7:11300"),
             (Generated::PhpHandler, false, "save_path = \"10.0.0.7:11300\""),
             (Generated::SymfonyHandler, false, "['10.0.0.7:11300']"),
             (Generated::LaravelHandler, false, "RAFTCACHED_SESSION=10.0.0.7:11300"),
