@@ -21,6 +21,7 @@ def single_file(version: str) -> str:
         "// Generated from integrations/php/src. The manual is docs/sessions/php.md.\n"
         f"// SPDX-License-Identifier: MIT OR Apache-2.0\n\n{PREAMBLE}{classes}\n"
         "Handler::register();\n"
+        "if (OtherPrepend::isDisplacedBy(__FILE__)) {\n    require OtherPrepend::$file;\n}\n"
     )
 
 

@@ -1,8 +1,12 @@
-"""The manual's nginx in front of two web servers."""
+"""The manual's configurations of nginx and PHP-FPM."""
 
-from cluster import HOST, Process, free_ports
-from servers import Server, Site, blocks, launch
-from shopper import Shopper, same, shown
+import pathlib
+import shutil
+
+from browser import Browser
+from cluster import HOST, Process, free_ports, wait_until
+from servers import PHP_FPM, TIMEOUT_S, Server, Site, blocks, launch
+from shopper import COOKIE, Shopper, ask, same, shown
 
 FRAME = """daemon off; master_process off; pid nginx.pid; events {{}}
 http {{
@@ -14,17 +18,57 @@ http {{
 """
 
 
-def start_balancer(site: Site, *servers: Server) -> int:
-    home, [port] = site.home("balancer"), free_ports(1)
-    text = blocks("php")["balancer"].replace("listen 80", f"listen {HOST}:{port}")
-    for number, server in enumerate(servers, 1):
-        text = text.replace(f"web{number}.example.com:80", f"{HOST}:{server.port}")
-    (home / "nginx.conf").write_text(FRAME.format(text))
+def start_nginx(site: Site, text: str) -> int:
+    home, [port] = site.home("nginx"), free_ports(1)
+    (home / "nginx.conf").write_text(FRAME.format(text.replace("listen 80", f"listen {HOST}:{port}")))
     argv = ["/usr/sbin/nginx", "-e", "stderr", "-p", home, "-c", "nginx.conf"]
-    nginx = Process("balancer", argv, home)
+    nginx = Process("nginx", argv, home)
     site.running.callback(nginx.kill)
     launch(nginx, port)
     return port
+
+
+def start_balancer(site: Site, *servers: Server) -> int:
+    text = blocks("php")["balancer"]
+    for number, server in enumerate(servers, 1):
+        text = text.replace(f"web{number}.example.com:80", f"{HOST}:{server.port}")
+    return start_nginx(site, text)
+
+
+def start_web_server(site: Site, root: pathlib.Path, ini: str) -> int:
+    """Serves the shop from `root`, with `ini` behind the page's settings."""
+    shutil.copytree(site.install("php"), root, dirs_exist_ok=True)
+    shutil.copy(root / "php.php", root / "index.php")
+    page = {
+        name: text.replace("/usr/local", str(root))
+        .replace("/var/www/shop", str(root))
+        .replace("/run/php", str(root))
+        .replace(":11211", f":{site.agents[0][1]}")
+        for name, text in blocks("php").items()
+    }
+    (root / "php.ini").write_text(page["handler-settings"] + ini)
+    (root / "fpm.conf").write_text(f"[global]\nerror_log = {root}.log\n{page['pool']}")
+    argv = [PHP_FPM, "-F", "-y", root / "fpm.conf", "-c", root / "php.ini"]
+    php = Process(root.name, argv, root.parent)
+    site.running.callback(php.kill)
+    php.start()
+    wait_until("PHP-FPM listens", (root / "php-fpm.sock").exists, TIMEOUT_S)
+    return start_nginx(site, page["web-server"])
+
+
+def test_a_second_prepended_file_runs_beside_ours(site: Site) -> None:
+    root = site.home("www")
+    (root / "admin").mkdir()
+    (root / "admin/page.php").write_text("<?php session_start(); echo $guard, $_SESSION['user'];")
+    for name in ("system", "plugin"):
+        (root / f"{name}.php").write_text(f"<?php $guard = '{name}';")
+    port = start_web_server(site, root, f"auto_prepend_file = {root}/system.php\n")
+    user = Browser()
+    shown(user.request(port, "/any/path?do=login:ann"))
+    same(user.request(port, "/admin/page.php"), (200, "systemann"))
+    (root / ".user.ini").write_bytes(f"; a plugin\r\nauto_prepend_file = '{root}/plugin.php'\r\n".encode())
+    same(user.request(port, "/admin/page.php"), (200, "pluginann"))
+    assert "ann" in ask(site, f"mg memc.sess.key.{user.cookies[COOKIE]} v")
 
 
 def test_the_balancer_hides_a_dead_server_and_repeats_no_order(site: Site) -> None:

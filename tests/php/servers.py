@@ -21,6 +21,7 @@ APPS = pathlib.Path(__file__).with_name("apps")
 PREFIXES = {"php": "memc.sess.key.", "symfony": "sf2s", "laravel": "laravel.sessions:"}
 IS_QUICK = bool(os.environ.get("QUICK"))
 TIMEOUT_S = 60
+PHP_FPM = max(pathlib.Path("/usr/sbin").glob("php-fpm*"))
 PROJECT = '{"repositories": {"packagist.org": false}, "autoload": {"psr-4": {"App\\\\": ""}}}'
 PHP_INI = """display_errors = 0
 log_errors = 1
@@ -115,8 +116,7 @@ class Server:
         (home / "nginx.conf").write_text(
             NGINX.format(listen=f"{HOST}:{self.port}", script=home / script, address=address)
         )
-        argv: list[object] = [max(pathlib.Path("/usr/sbin").glob("php-fpm*"))]
-        argv += ["-F", "-y", home / "fpm.conf"]
+        argv: list[object] = [PHP_FPM, "-F", "-y", home / "fpm.conf"]
         env = None
         if store == "ours" and (other := os.environ.get("PHP_CGI")):
             argv, env = [other, "-b", address], {"PHP_FCGI_CHILDREN": str(worker_count)}

@@ -8,6 +8,7 @@ namespace Raftcached\Session;
 final class Handler extends NativeHandler
 {
     private OutputBuffer $buffer;
+    private ?FilesTrap $trap = null;
     private bool $hasFinished = false;
 
     private function __construct(Secret $address)
@@ -19,6 +20,7 @@ final class Handler extends NativeHandler
     /** Makes PHP keep its sessions at `$address`, by default that in `session.save_path`. */
     public static function register(?string $address = null): self
     {
+        $isInSavePath = $address === null;
         $address ??= (string) ini_get('session.save_path');
         $handler = new self(Secret::take($address));
         if (session_status() === PHP_SESSION_ACTIVE || !session_set_save_handler($handler, false)) {
@@ -27,6 +29,7 @@ final class Handler extends NativeHandler
                 . 'and register the handler before session_start and any output'
             );
         }
+        $handler->trap = $isInSavePath ? new FilesTrap() : null;
         // `load` refuses an unknown cookie anyway, but only PHP can change `session_id()` too.
         if (function_exists('ini_set')) {
             ini_set('session.use_strict_mode', '1');
@@ -89,6 +92,7 @@ final class Handler extends NativeHandler
         // Without any output, headers leave after PHP has shut down its autoloading and PCRE.
         if (!$this->hasFinished) {
             $this->settle();
+            $this->failIfDisplaced();
             $this->filterCookies();
         }
         $this->showFailure();
@@ -103,9 +107,23 @@ final class Handler extends NativeHandler
             }
         } finally {
             $this->settle();
+            if ($this->failIfDisplaced()) {
+                $this->buffer->discard();
+            }
             $this->filterCookies();
             $this->hasFinished = true;
         }
+    }
+
+    private function failIfDisplaced(): bool
+    {
+        $isDisplaced = $this->session === null && $this->trap !== null && $this->trap->spring();
+        if ($isDisplaced) {
+            error_log(FilesTrap::CAUSE);
+            $this->failureStatus = 500;
+            $this->showFailure();
+        }
+        return $isDisplaced;
     }
 
     private function showFailure(): void
