@@ -59,7 +59,7 @@
         <version>3.5.2</version>
         <configuration>
           <!-- Without the filter, Java allocates any array that a fuzzed stream announces. -->
-          <argLine>-XX:TieredStopAtLevel=1 -Djdk.serialFilter=maxarray=1000000</argLine>
+          <argLine>-XX:TieredStopAtLevel=1 -Xmx1g -Djdk.serialFilter=maxarray=1000000</argLine>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
         </configuration>
       </plugin>

@@ -40,6 +40,8 @@ def a_login_and_a_game_live_in_the_cluster(site: Site) -> None:
 
 
 def a_logout_closes_a_websocket_on_the_other_tomcat(site: Site) -> None:
+    """Other users push the Tomcat over its cap on local copies meanwhile."""
+    site.run(block("manager").replace("<Manager ", '<Manager maxLocalSessions="2" '))
     user = examples_user(site)
     upgrade = (
         "GET /examples/websocket/echoAnnotation HTTP/1.1\r\nHost: localhost\r\n"
@@ -54,6 +56,8 @@ def a_logout_closes_a_websocket_on_the_other_tomcat(site: Site) -> None:
             pass
         server.sendall(b"\x81\x82\0\0\0\0hi")
         expect(replies.read(4), b"\x81\2hi")
+        for _ in range(4):
+            examples_user(site)
         user.visit(site.b, "index.jsp?logoff=true", PROTECTED)
         expect(replies.read(1)[0], WEBSOCKET_CLOSE)
 

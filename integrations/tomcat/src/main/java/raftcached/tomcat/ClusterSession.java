@@ -21,6 +21,7 @@ final class ClusterSession extends StandardSession {
     /** Whether the cookie has come back, or the session has replaced another or its ID. */
     private transient volatile boolean isEstablished;
     private transient volatile boolean isUnlisted;
+    private transient volatile boolean hasOpenedWebSocket;
     /** The listeners of thousands of dropped copies must not each wait for the store. */
     private transient volatile boolean isPassivating;
 
@@ -153,6 +154,15 @@ final class ClusterSession extends StandardSession {
     void markEstablished() {
         isEstablished = true;
         thisAccessedTime = System.currentTimeMillis();
+    }
+
+    void markWebSocket() {
+        hasOpenedWebSocket = true;
+    }
+
+    /** A WebSocket needs its copy, through which it learns of a logout on another Tomcat. */
+    boolean isDroppable() {
+        return usage.pages() == 0 && synchronizer.isStored() && !hasOpenedWebSocket;
     }
 
     /** Saves changes for which no response may be waiting, and tells whether that succeeded. */

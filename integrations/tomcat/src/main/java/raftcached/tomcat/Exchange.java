@@ -19,6 +19,7 @@ final class Exchange {
     private static final ThreadLocal<Exchange> CURRENT = new ThreadLocal<>();
     /** The getter of this field would look the session up. */
     private static final HiddenField SESSION = new HiddenField(Request.class, "session");
+    private static final int SWITCHING_PROTOCOLS = 101;
     /** Balancers repeat a request after this status, so the page must not have begun. */
     private static final int NOT_BEGUN = 503;
     private static final int FAILED = 500;
@@ -194,6 +195,9 @@ final class Exchange {
 
     void finish() {
         gate.onEndOfPage();
+        if (request.getResponse().getStatus() == SWITCHING_PROTOCOLS) {
+            joined.keySet().forEach(ClusterSession::markWebSocket);
+        }
         if (failure != null || isStaticFile) {
             // The access log may look the session up again, where nothing catches an exception.
             request.setRequestedSessionId(null);

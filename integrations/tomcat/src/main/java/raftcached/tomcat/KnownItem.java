@@ -14,8 +14,10 @@ final class KnownItem {
     private static final long CATCH_UP_NS = MILLISECONDS.toNanos(100);
 
     private final SessionStore store;
+    private final LocalCopies copies;
     private final AtomicBoolean wasWritten = new AtomicBoolean();
     private volatile long caughtUpAtNs = System.nanoTime() - CATCH_UP_NS;
+    private volatile int len;
     /** Null if a write has not told it. */
     private String casUnique;
     /** Whether no other value can have this cas unique, see {@link StoredSession#casUnique}. */
@@ -26,8 +28,14 @@ final class KnownItem {
     /** The length from which the server has refused this session, so that it is not sent twice. */
     private int refusedLen = Integer.MAX_VALUE;
 
-    KnownItem(SessionStore store) {
-        this.store = store;
+    KnownItem(SessionManager manager) {
+        store = manager.store();
+        copies = manager.copies();
+    }
+
+    /** Returns the length of the uncompressed value. Needs no lock. */
+    int len() {
+        return len;
     }
 
     /** Runs a read unless it has just run. Needs no lock. */
@@ -52,6 +60,7 @@ final class KnownItem {
         identifiesValue = casUnique.equals(found.stored.casUnique());
         timeout = found.stored.timeout;
         rememberTtl(found.item.ttl);
+        rememberLen(found.value.length);
     }
 
     void rememberTtl(long seconds) {
@@ -85,6 +94,7 @@ final class KnownItem {
         rememberWrite(null);
         timeout = snapshot.timeout;
         rememberTtl(snapshot.ttl);
+        rememberLen(snapshot.value.length);
         boolean compresses = snapshot.value.length >= refusedLen;
         Client.Written written = store.write(snapshot, replaced, compresses);
         if (written.outcome == Client.Outcome.TOO_LARGE && !compresses) {
@@ -109,6 +119,11 @@ final class KnownItem {
             rememberTtl(full);
             rememberWrite(store.refresh(found));
         }
+    }
+
+    private void rememberLen(int newLen) {
+        copies.noteGrowth(Math.max(0, newLen - len));
+        len = newLen;
     }
 
     private void rememberWrite(String chosenCasUnique) {

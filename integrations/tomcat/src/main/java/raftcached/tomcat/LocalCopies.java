@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.ReentrantLock;
 import org.apache.catalina.Session;
 
@@ -15,14 +16,22 @@ final class LocalCopies {
     private static final int PROBE_BATCH = 100;
     /** A tenth of the copies is dropped at once, so that sorting them is rare. */
     private static final int DROP_DIVISOR = 10;
+    /** The cap on the copies' serialized bytes. Their objects take several times as much heap. */
+    static final long LEN_MAX = Runtime.getRuntime().maxMemory() / 32;
 
     private final SessionManager manager;
     /** The sessions that were used outside their pages, as by a WebSocket. */
     private final Set<ClusterSession> unsaved = ConcurrentHashMap.newKeySet();
     private final ReentrantLock trimming = new ReentrantLock();
+    /** The bytes of the copies after the last trim, plus their growth since. */
+    private final AtomicLong lenBound = new AtomicLong();
 
     LocalCopies(SessionManager manager) {
         this.manager = manager;
+    }
+
+    void noteGrowth(int len) {
+        lenBound.addAndGet(len);
     }
 
     void saveLater(ClusterSession session) {
@@ -57,26 +66,16 @@ final class LocalCopies {
         }
     }
 
-    /** Drops idle copies at the cap: those of crawlers first, then the least recently used. */
+    /** Drops idle copies at either cap. */
     void makeRoom() {
-        int cap = manager.getMaxLocalSessions();
-        if (manager.getActiveSessions() < cap || !trimming.tryLock()) {
-            return;
-        }
-        try {
-            // The ranks are copied, because pages change them during the sort.
-            Map<ClusterSession, Long> ranks = new HashMap<>();
-            for (ClusterSession session : all()) {
-                long offset = session.isEstablished() ? 0 : Long.MIN_VALUE;
-                ranks.put(session, offset + session.getThisAccessedTimeInternal());
+        boolean isFull = manager.getActiveSessions() >= manager.getMaxLocalSessions()
+                || lenBound.get() >= LEN_MAX;
+        if (isFull && trimming.tryLock()) {
+            try {
+                trim();
+            } finally {
+                trimming.unlock();
             }
-            ranks.keySet().stream()
-                    .sorted(Comparator.comparing(ranks::get))
-                    .filter(copy -> copy.usage().pages() == 0 && copy.synchronizer().isStored())
-                    .limit(Math.max(0, ranks.size() - cap + Math.max(1, cap / DROP_DIVISOR)))
-                    .forEachOrdered(this::drop);
-        } finally {
-            trimming.unlock();
         }
     }
 
@@ -84,6 +83,32 @@ final class LocalCopies {
         saveAll();
         all().forEach(this::drop);
         unsaved.clear();
+    }
+
+    /** Drops the copies of crawlers first, then the least recently used. */
+    private void trim() {
+        lenBound.set(0);
+        // The ranks are copied, because pages change them during the sort.
+        Map<ClusterSession, Long> ranks = new HashMap<>();
+        long len = 0;
+        for (ClusterSession copy : all()) {
+            long offset = copy.isEstablished() ? 0 : Long.MIN_VALUE;
+            ranks.put(copy, offset + copy.getThisAccessedTimeInternal());
+            len += copy.synchronizer().item().len();
+        }
+        List<ClusterSession> copies = new ArrayList<>(ranks.keySet());
+        copies.sort(Comparator.comparing(ranks::get));
+        int cap = manager.getMaxLocalSessions();
+        int excessCount = copies.size() - cap + Math.max(1, cap / DROP_DIVISOR);
+        long lenGoal = LEN_MAX - LEN_MAX / DROP_DIVISOR;
+        for (ClusterSession copy : copies) {
+            if ((excessCount > 0 || len > lenGoal) && copy.isDroppable()) {
+                excessCount--;
+                len -= copy.synchronizer().item().len();
+                drop(copy);
+            }
+        }
+        lenBound.addAndGet(Math.min(len, lenGoal));
     }
 
     private void drop(ClusterSession session) {

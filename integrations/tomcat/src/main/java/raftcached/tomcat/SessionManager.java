@@ -132,6 +132,7 @@ public final class SessionManager extends ManagerOptions {
                 logConnectionTest();
             }
             copies.saveAll();
+            copies.makeRoom();
             super.backgroundProcess();
         }
     }

@@ -39,7 +39,7 @@ final class Synchronizer {
         this.manager = manager;
         store = manager.store();
         changes = new Changes(session);
-        item = new KnownItem(store);
+        item = new KnownItem(manager);
     }
 
     String storedId() {

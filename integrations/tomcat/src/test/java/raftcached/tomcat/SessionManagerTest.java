@@ -150,6 +150,31 @@ class SessionManagerTest extends TwoManagers {
     }
 
     @Test
+    void largeCopiesAreDroppedBeforeTheyFillTheHeap() {
+        byte[] large = new byte[900_000];
+        long fittingCount = LocalCopies.LEN_MAX / large.length;
+        String first = create(one, "a", large);
+        for (int page = 0; page < fittingCount + 5; page++) {
+            create(one, "a", large);
+            assertTrue(one.getActiveSessions() <= fittingCount + 1);
+        }
+        assertTrue(one.getActiveSessions() > fittingCount / 2);
+        assertEquals(large.length, ((byte[]) read(one, first, "a")).length);
+    }
+
+    @Test
+    void theCopyOfAWebSocketIsNotDropped() throws LifecycleException {
+        SessionManager small = start(manager -> manager.setMaxLocalSessions(5));
+        String id = create(small, "a", 1);
+        ClusterSession held = (ClusterSession) small.findSession(id);
+        held.markWebSocket();
+        for (int user = 0; user < 20; user++) {
+            read(small, create(small, "a", user), "a");
+        }
+        assertSame(held, small.findSession(id));
+    }
+
+    @Test
     void aNewSessionIsBriefUntilItReturnsUnlessItHasAUser() throws LifecycleException {
         SessionManager wary = start(manager -> manager.setNewSessionTimeout(60));
         String id = create(wary, "a", 1);
