@@ -163,11 +163,12 @@ impl Nodes {
         }
     }
 
-    /// Whether only one node is known, or at least half of the members are silent.
+    /// Whether one or two members are known, or at least half of the members are silent.
     pub(super) fn are_few(&self) -> bool {
         let members = self.all.iter().filter(|node| node.peer.is_some());
         let silent = members.clone().filter(|it| it.health() == Some(NodeHealth::Silent)).count();
-        self.all.len() == 1 || 1 < silent && members.count() <= 2 * silent
+        let count = members.count();
+        (1..=2).contains(&count) || 1 < silent && count <= 2 * silent
     }
 
     /// The follower whose polls keep to the budget while all nodes are silent. Agents pick different

@@ -183,6 +183,6 @@ fn waits_for_admission(outside: &Outside) -> bool {
 /// So reports come every second while the node replies within 50 ms.
 const REPORT_SPACING: u32 = 20;
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// Only a lone node can name the nodes that join it. And the verdict depends on an agent that misses
-/// most members, so its report must be current.
+/// The first two nodes of a cluster may both die once others have joined, and only they can name those.
+/// And the verdict depends on an agent that misses most members, so its report must be current.
 const ASK_FEW_EVERY: Duration = Duration::from_secs(1);
