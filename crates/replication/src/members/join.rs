@@ -151,7 +151,11 @@ impl Members {
                 self.check_programs_at(&addresses).await?;
             }
             if let Some(host) = joinable_member(self.identity().cluster(), &round.others)? {
-                let has_leader = self.join(host).await?;
+                let has_leader = tokio::select! {
+                    biased;
+                    has_leader = self.join(host) => has_leader?,
+                    () = self.first_invitation(), if invited.is_none() => true,
+                };
                 leaderless = (!has_leader).then(|| leaderless.unwrap_or_else(Instant::now));
                 if leaderless.is_some_and(|since| ELECTION_TAKES < since.elapsed()) {
                     self.waiting.explain(no_leader(host));
@@ -168,6 +172,17 @@ impl Members {
                 forget_promise(self.identity(), &mut promised);
             }
             sleep(ROUND_EVERY).await;
+        }
+    }
+
+    /// Resolves once a cluster has invited this node. A request to join then gives way to a new round,
+    /// because its host may have gone silent while the inviter needs this node for its quorum.
+    async fn first_invitation(&self) {
+        loop {
+            sleep(self.replica.timing.call()).await;
+            if self.waiting.invitation().is_some() {
+                return;
+            }
         }
     }
 
