@@ -35,6 +35,9 @@ impl Run {
         };
         let able = endpoints.iter().filter(|at| !self.setup.is_overloaded(**at));
         let mut watched: Vec<_> = able.map(watch).collect();
+        // An overloaded endpoint is not watched, so only commits show that the leader serves it.
+        let unwatched_since =
+            (watched.len() < endpoints.len()).then(|| committed(&self.site().cluster));
         let mut term = (0, 0);
         // Each priority below the highest excuses one new term, in which leadership returns.
         let (mut outranked, mut excused) = (None, BTreeSet::new());
@@ -54,7 +57,9 @@ impl Run {
             if let Some(own) = cluster.leader().map(|host| cluster.setup.priority(host)) {
                 outranked = cluster.setup.priorities.iter().any(|it| own < *it).then_some(own);
             }
-            if due_us < now_us && watched.iter().any(|it| it.served_us.is_some()) {
+            let serves_others = watched.iter().any(|it| it.served_us.is_some())
+                || unwatched_since.is_some_and(|before| before < committed(cluster));
+            if due_us < now_us && serves_others {
                 watched
                     .retain(|it| it.served_us.is_some() || !cannot_keep_up(cluster, it.probe.at));
             }
@@ -108,6 +113,12 @@ impl Watched {
             None => {}
         }
     }
+}
+
+/// The highest commit index among the nodes.
+fn committed(cluster: &Cluster) -> u64 {
+    let nodes = cluster.hosts.iter().filter_map(|host| host.node());
+    nodes.map(|node| node.view().committed).max().unwrap_or(0)
 }
 
 /// Whether `host` has a node whose copy cannot follow a leader that serves others: the link between
