@@ -71,7 +71,11 @@ impl Trial {
                     && (spared < unlimited / WRITTEN_PER_SPARED
                         || gained < spared / SPARED_PER_GAINED)
                 {
-                    tracing::warn!("a follower's own link or disk is too slow for the writes");
+                    tracing::warn!(
+                        spared,
+                        gained,
+                        "a follower's own link or disk is too slow for the writes"
+                    );
                     *self = Self::Failed(now);
                 }
             }
@@ -97,4 +101,4 @@ const FAIR_PERCENT: u64 = 66;
 /// A shared link passes every byte on, but TCP and the copy's throttle take a moment to use it.
 const SPARED_PER_GAINED: u64 = 4;
 /// A limit that takes less from the writers only delays their replies.
-const WRITTEN_PER_SPARED: u64 = 8;
+const WRITTEN_PER_SPARED: u64 = 16;
