@@ -32,6 +32,21 @@ pub(crate) fn replace_dates(request: &mut Request<'_>, now: impl Fn() -> UnixMil
     }
 }
 
+/// Keeps the value of a `set` that expires at once out of the log. Nobody can read that value, and
+/// it is a password if our session libraries log in to a server that has no passwords.
+pub(crate) fn drop_expired_value(request: &mut Request<'_>) {
+    if let Request::Store(Store {
+        expiry: Expiry::Now,
+        mode: StoreMode::Set,
+        meta: false,
+        value,
+        ..
+    }) = request
+    {
+        *value = &[];
+    }
+}
+
 /// Rewrites the command as memcached executes it under `-C`: all cas uniques are equal, so only the
 /// existence of the item matters.
 ///
@@ -81,6 +96,19 @@ mod tests {
         for (name, exptime, after_ms) in cases {
             let command = flush_all(Expiry::from_exptime(exptime));
             assert_eq!(command, Command::FlushAll { after_ms }, "case: {name}");
+        }
+    }
+
+    #[test]
+    fn only_a_value_that_nobody_can_read_is_dropped() {
+        use StoreMode::{Append, Set};
+        for (mode, exptime, want) in
+            [(Set, -1, ""), (Set, 0, "v"), (Set, 5, "v"), (Append, -1, "v")]
+        {
+            let store = Store { mode, expiry: Expiry::from_exptime(exptime), ..Store::default() };
+            let mut request = Request::Store(Store { value: b"v", ..store });
+            drop_expired_value(&mut request);
+            assert_eq!(request, Request::Store(Store { value: want.as_bytes(), ..store }));
         }
     }
 

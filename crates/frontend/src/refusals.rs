@@ -23,7 +23,12 @@ impl RefusedCommands {
     pub(crate) fn note(&self, name: RespName, client: &dyn Display, why: impl FnOnce() -> String) {
         if let Some(count) = self.count(name, coarse_ms()) {
             let (command, why) = (name.as_str(), why());
-            tracing::warn!(%client, command, count, "Redis command refused: {why}");
+            if is_probe(name) {
+                let advice = "many clients only try it, so ignore this if the application works";
+                tracing::info!(%client, command, count, reply = why, "Redis command refused: {advice}");
+            } else {
+                tracing::warn!(%client, command, count, "Redis command refused: {why}");
+            }
         }
     }
 

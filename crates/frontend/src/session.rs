@@ -453,6 +453,7 @@ impl<B: Backend> Session<B> {
         len: usize,
     ) -> Result<(), Need> {
         lower::replace_dates(&mut request, wall_clock);
+        lower::drop_expired_value(&mut request);
         self.awaited = RequestKind::of(&request);
         match request {
             Request::Get { keys } => {

@@ -13,6 +13,9 @@ impl Database {
     /// The number of databases.
     pub const COUNT: usize = PREFIXES.len();
 
+    /// A key that the Redis port refuses to write.
+    pub const ABSENT_KEY: &'static [u8] = b"\0absent\0";
+
     /// `None` unless `number` is 0 to 15.
     pub fn new(number: u8) -> Option<Self> {
         (usize::from(number) < PREFIXES.len()).then_some(Self(number))
@@ -50,6 +53,19 @@ impl Database {
     #[inline]
     pub fn key_len_max(self) -> usize {
         if self == Self::FIRST { KEY_LEN_MAX } else { KEY_LEN_MAX - self.prefix().len() }
+    }
+
+    /// Whether an item of this database can have `key`.
+    #[inline]
+    pub fn admits(self, key: &[u8]) -> bool {
+        (1..=self.key_len_max()).contains(&key.len()) && key != Self::ABSENT_KEY
+    }
+
+    /// The key under which to look for `key`. One that no item can have gives an ordinary miss, as in
+    /// Redis, because session stores make keys of whatever cookie arrives.
+    #[inline]
+    pub fn sought(self, key: &[u8]) -> &[u8] {
+        if self.admits(key) { key } else { Self::ABSENT_KEY }
     }
 
     fn prefix(self) -> &'static [u8] {

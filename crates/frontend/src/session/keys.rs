@@ -183,6 +183,10 @@ impl<B: Backend> Session<B> {
             }
             rest = rest.get(parsed.consumed..).unwrap_or_default();
         }
+        if self.parser.resp_version().is_some() {
+            let unfit = wanted.iter_mut().filter(|it| !self.database.admits(&it.key));
+            unfit.for_each(|it| it.key = Database::ABSENT_KEY.into());
+        }
         if self.database != Database::FIRST {
             wanted.iter_mut().for_each(|it| it.key = self.database.join(&it.key).into());
         }

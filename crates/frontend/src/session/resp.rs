@@ -132,10 +132,10 @@ impl<B: Backend> Session<B> {
     }
 
     /// Whether a client that takes the refused command `name` for done would use another database
-    /// than it believes, or take a reply for that of another command.
+    /// than it believes, take a reply for that of another command, or cache a session past its end.
     fn is_misled_without(&self, name: RespName) -> bool {
         match name.as_str() {
-            "select" | "client|reply" => true,
+            "select" | "client|reply" | "client|caching" => true,
             "reset" => self.database != Database::FIRST || self.transaction.is_some(),
             _ => false,
         }

@@ -116,7 +116,7 @@ async fn a_refused_command_changes_nothing() {
     fixture.ask("SET k old").await;
     let [large, huge] = [(1 << 20) - 10, 2 << 20].map(|len| "v".repeat(len));
     let commands = format!(
-        "SET k {large}; SET k {huge} EX 5; MULTI; DEL k; DEL j; EXEC; DEL k {}; SELECT 16; FLUSHDB",
+        "SET k {large}; SET k {huge} EX 5; MULTI; DEL k; DEL j; EXEC; RENAME k {}; SELECT 16; FLUSHDB",
         "k".repeat(251)
     );
     let replies = exchange(fixture.connect_resp(1 << 16), &encode(&commands)).await;
@@ -124,8 +124,27 @@ async fn a_refused_command_changes_nothing() {
     let (limit, no) = ("-LIMIT", "-UNSUPPORTED");
     assert_eq!(prefixes, [limit, limit, "+OK", "+QUEUED", no, "-EXECABORT", limit, no]);
     assert_eq!((fixture.ask("GET k").await.as_str(), fixture.node.proposed_count()), ("$3 old", 1));
-    let counts = [("del", 2), ("select", 1), ("set", 2)].map(|(name, it)| (name.to_owned(), it));
+    let counts = [("del", 1), ("rename", 1), ("select", 1), ("set", 2)]
+        .map(|(name, it)| (name.to_owned(), it));
     assert_eq!(fixture.shared.refused_commands.counts(), counts.into());
+}
+
+#[tokio::test]
+async fn a_key_that_no_item_can_have_is_a_miss_and_cannot_be_written() {
+    let reads = "SET k v; GET #; GETEX # EX 5; GETDEL #; MGET # k; EXISTS #; EXISTS # k; TTL #; \
+                 TYPE #; EXPIRE # 5; PERSIST #; HGETALL #; HMGET # f; HDEL # f; RENAME # j; DEL #; \
+                 MULTI; EXISTS #; DEL #; EXEC; UNLINK # k";
+    let writes = "SET # v; SET # v GET; SETEX # 5 v; INCR #; HSET # f v; HINCRBY # f 1; RENAME k #";
+    for (database, key) in [(0, "k".repeat(251)), (0, "k".repeat(70_000)), (15, "k".repeat(245))] {
+        let fixture = Fixture::new();
+        let ask = async |commands: &str, key: &str| {
+            fixture.ask(&format!("SELECT {database}; {}", commands.replace('#', key))).await
+        };
+        assert_eq!(ask(reads, &key).await, ask(reads, "missing").await);
+        for key in [&key, "\0absent\0"] {
+            assert_eq!(ask(writes, key).await.matches("-LIMIT").count(), 7);
+        }
+    }
 }
 
 #[tokio::test]
@@ -377,6 +396,8 @@ async fn a_refusal_that_would_mislead_the_client_closes_the_connection() {
         ("CLIENT REPLY OFF", true),
         ("client reply skip", true),
         ("CLIENT REPLY ON", false),
+        ("CLIENT TRACKING ON OPTIN", false),
+        ("CLIENT TRACKING ON OPTIN; CLIENT CACHING YES", true),
         ("RESET", false),
         ("SUBSCRIBE news; READONLY; HELLO 4", false),
     ];

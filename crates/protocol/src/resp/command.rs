@@ -53,10 +53,11 @@ fn parse_own<'a>(
         b"DELEX" => command.delete_on_condition()?,
         b"DELIFEQ" => {
             let [key, value] = command.exactly()?;
-            RespRequest::DeleteIfEqual { key: command.checked(key)?, value }
+            RespRequest::DeleteIfEqual { key: command.database.sought(key), value }
         }
         b"EVAL" | b"EVALSHA" => script::parse(name == b"EVALSHA", command)?,
         b"SCRIPT" => command.script()?,
+        b"EXISTS" if command.only_key_is_absent() => RespRequest::Exists(Arguments::ABSENT_KEY),
         b"EXISTS" => RespRequest::Exists(command.keys()?),
         b"MGET" => RespRequest::GetAll(command.keys()?),
         b"PERSIST" => RespRequest::Persist(command.only_key()?),
@@ -64,7 +65,7 @@ fn parse_own<'a>(
         b"PTTL" => RespRequest::Ttl { key: command.only_key()?, unit_ms: 1 },
         b"RENAME" => {
             let [key, to] = command.exactly()?;
-            RespRequest::Rename { key: command.checked(key)?, to: command.checked(to)? }
+            RespRequest::Rename { key: command.database.sought(key), to: command.checked(to)? }
         }
         b"MULTI" => command.exactly().map(|[]| RespRequest::Multi)?,
         b"EXEC" => command.exactly().map(|[]| RespRequest::Exec)?,
@@ -151,22 +152,22 @@ impl<'a> Command<'a> {
 
     #[inline]
     fn only_key(&mut self) -> Result<&'a [u8], RespError> {
-        self.exactly().and_then(|[key]| self.checked(key))
+        self.exactly().map(|[key]| self.database.sought(key))
     }
 
-    /// All remaining arguments, as at least one key.
+    fn only_key_is_absent(mut self) -> bool {
+        self.only_key() == Ok(Database::ABSENT_KEY)
+    }
+
+    /// All remaining arguments, as at least one key. Their user applies [`Database::sought`].
     fn keys(&mut self) -> Result<Arguments<'a>, RespError> {
-        let keys = self.arguments;
-        if keys.len() == 0 {
-            return Err(self.wrong_count());
-        }
-        { keys }.try_for_each(|key| self.checked(key).map(drop)).map(|()| keys)
+        if self.arguments.len() == 0 { Err(self.wrong_count()) } else { Ok(self.arguments) }
     }
 
+    /// The key of a command that may create an item.
     #[inline]
     pub(super) fn checked(&self, key: &'a [u8]) -> Result<&'a [u8], RespError> {
-        let fits = (1..=self.database.key_len_max()).contains(&key.len());
-        if fits { Ok(key) } else { Err(RespError::BadKey) }
+        if self.database.admits(key) { Ok(key) } else { Err(RespError::BadKey) }
     }
 
     #[inline]
@@ -198,7 +199,7 @@ impl<'a> Command<'a> {
 
     fn get_and_touch(&mut self) -> Result<Request<'a>, RespError> {
         let [key] = self.take()?;
-        let (options, keys) = (self.options(false)?, Keys::one(self.checked(key)?));
+        let (options, keys) = (self.options(false)?, Keys::one(self.database.sought(key)));
         Ok(match options.expiry {
             Some(expiry) => Request::GetAndTouch { expiry, keys },
             None => Request::Get { keys },
@@ -243,7 +244,7 @@ impl<'a> Command<'a> {
 
     fn touch(&mut self, time: Time) -> Result<Request<'a>, RespError> {
         let [key, number] = self.exactly()?;
-        Ok(Request::Touch { expiry: self.expiry(time, number)?, key: self.checked(key)? })
+        Ok(Request::Touch { expiry: self.expiry(time, number)?, key: self.database.sought(key) })
     }
 
     /// Unlike an exptime, 0 means now, and more than 30 days are still a lifetime.
@@ -272,7 +273,7 @@ impl<'a> Command<'a> {
         if !condition.eq_ignore_ascii_case(b"IFEQ") {
             return Err(RespError::UnsupportedOption(RespName::of(condition)));
         }
-        Ok(RespRequest::DeleteIfEqual { key: self.checked(key)?, value })
+        Ok(RespRequest::DeleteIfEqual { key: self.database.sought(key), value })
     }
 
     fn script(&mut self) -> Result<RespRequest<'a>, RespError> {
@@ -311,6 +312,7 @@ impl<'a> Command<'a> {
         match keyword(subcommand, &mut [0; KEYWORD_LEN_MAX]) {
             b"SETINFO" => self.exactly::<2>().map(drop),
             b"SETNAME" => self.exactly::<1>().map(drop),
+            b"TRACKING" if self.exactly().is_ok_and(is_on_request) => Ok(()),
             b"REPLY" if self.exactly().is_ok_and(|[it]| it.eq_ignore_ascii_case(b"ON")) => Ok(()),
             _ => Err(RespError::UnsupportedOption(RespName::of(subcommand))),
         }?;
@@ -346,6 +348,11 @@ impl Time {
             _ => None,
         }
     }
+}
+
+/// With `ON OPTIN`, which valkey-go and rueidis send, a client caches nothing before a `CLIENT CACHING`.
+fn is_on_request([state, mode]: [&[u8]; 2]) -> bool {
+    state.eq_ignore_ascii_case(b"ON") && mode.eq_ignore_ascii_case(b"OPTIN")
 }
 
 fn delete(key: &[u8]) -> Request<'_> {

@@ -78,7 +78,19 @@ impl<'a> Edit<'a> {
             b"TYPE" => on_any(name, command, give).map(|()| Shape::Status)?,
             _ => on_any(name, command, give).map(|()| Shape::First)?,
         };
-        Ok((command.checked(key)?, shape))
+        let may_create = matches!(
+            name,
+            b"SET"
+                | b"INCR"
+                | b"INCRBY"
+                | b"DECR"
+                | b"DECRBY"
+                | b"HSET"
+                | b"HMSET"
+                | b"HSETNX"
+                | b"HINCRBY"
+        );
+        Ok((if may_create { command.checked(key)? } else { command.database.sought(key) }, shape))
     }
 }
 

@@ -49,6 +49,9 @@ pub struct ArgumentsLeft {
 }
 
 impl<'a> Arguments<'a> {
+    /// Only [`operation::Database::ABSENT_KEY`].
+    pub(super) const ABSENT_KEY: Self = Self { rest: b"$8\r\n\0absent\0\r\n", count: 1 };
+
     /// The place of the next argument.
     pub fn left(&self) -> ArgumentsLeft {
         ArgumentsLeft { len: self.rest.len(), count: self.count }

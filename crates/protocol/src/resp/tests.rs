@@ -89,7 +89,7 @@ fn commands_become_requests() {
 
 #[test]
 fn a_refusal_names_its_reason_and_the_next_command_is_served() {
-    let long_key = format!("GET {}", "k".repeat(251));
+    let long_key = format!("SET {} v", "k".repeat(251));
     let many_keys = format!("DEL{}", " k".repeat(RESP_ARGUMENTS_MAX));
     let [large_item, large_value] =
         [1000, 5000].map(|len| format!("SET k {} EX 5", "v".repeat(len)));

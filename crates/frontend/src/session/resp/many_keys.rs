@@ -92,7 +92,7 @@ impl<B: Backend> Session<B> {
     fn read_all(&mut self, command: &mut ManyKeys, mut keys: Arguments<'_>) -> Result<(), Halt> {
         let at = self.read_at(command.len)?;
         let mut turn_count = 0;
-        while let Some(key) = keys.next() {
+        while let Some(key) = keys.next().map(|key| self.database.sought(key)) {
             if KEYS_PER_TURN <= turn_count {
                 return Err(Need::Yield.into());
             }
@@ -135,7 +135,7 @@ impl<B: Backend> Session<B> {
     /// Deletes the keys one by one, up to the first failure.
     fn delete_all(&mut self, command: &mut ManyKeys, mut keys: Arguments<'_>) -> Result<(), Halt> {
         while self.pending.deletions.failure.is_none()
-            && let Some(key) = keys.next()
+            && let Some(key) = keys.next().map(|key| self.database.sought(key))
         {
             if self.pending.is_full() {
                 return Err(Need::AnAnswer.into());
