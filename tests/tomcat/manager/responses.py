@@ -1,4 +1,4 @@
-"""Every way in which a response leaves Tomcat, over HTTP/1.1, HTTP/2 and AJP."""
+"""Every way in which a response leaves Tomcat, over HTTP/1.0, HTTP/1.1, HTTP/2 and AJP."""
 
 import dataclasses
 import functools
@@ -103,6 +103,10 @@ def http1_responses_wait_for_the_save(site: Site) -> None:
     check(site, functools.partial(curl, "--http1.1"))
 
 
+def http10_responses_wait_for_the_save(site: Site) -> None:
+    check(site, functools.partial(curl, "--http1.0"))
+
+
 def http2_responses_wait_for_the_save(site: Site) -> None:
     check(site, functools.partial(curl, "--http2-prior-knowledge"))
 
@@ -113,6 +117,7 @@ def ajp_responses_wait_for_the_save(site: Site) -> None:
 
 ALL = [
     http1_responses_wait_for_the_save,
+    http10_responses_wait_for_the_save,
     http2_responses_wait_for_the_save,
     ajp_responses_wait_for_the_save,
 ]

@@ -12,7 +12,7 @@ import java.util.function.Predicate;
 
 /**
  * Finds the parts of a live session that differ from its stored revision, and merges in the
- * revisions of other Tomcats. The caller holds the lock of the {@link Synchronizer}; pages do not.
+ * revisions of other Tomcats. The caller has one of the {@link Turns}; pages do not.
  *
  * <p>Hash tables change their bytes in a round trip. A local change therefore shows in a digest of
  * the loaded object, and a remote change in a stamp that travels with the part.
@@ -21,13 +21,15 @@ final class Changes {
     private static final int DISPLACED_MAX = 64;
 
     private final ClusterSession session;
+    private final Turns turns;
     /** The parts as last loaded or saved. */
     private Map<String, Part> base = new HashMap<>();
     /** Objects that a merge has replaced, while a page may still hold and change them. */
     private final Deque<Part> displaced = new ArrayDeque<>();
 
-    Changes(ClusterSession session) {
+    Changes(ClusterSession session, Turns turns) {
         this.session = session;
+        this.turns = turns;
     }
 
     /** Captures the parts for a save. Only fetched and replaced parts are serialized. */
@@ -83,12 +85,10 @@ final class Changes {
     void reset(Map<String, Part> remote) {
         boolean isOtherUser = hasOtherIdentity(remote);
         Map<String, Object> live = session.parts();
-        for (String name : union(live.keySet(), remote.keySet())) {
-            Object value = live.get(name);
-            if (isOtherUser || remote.containsKey(name) || !staysLocal(name, value)) {
-                session.replacePart(name, value, value(remote.get(name)));
-            }
-        }
+        Set<String> names = union(live.keySet(), remote.keySet());
+        names.removeIf(name ->
+                !isOtherUser && !remote.containsKey(name) && staysLocal(name, live.get(name)));
+        names.forEach(name -> session.replacePart(name, live.get(name), value(remote.get(name))));
         displaced.clear();
         base = remote;
     }
@@ -154,7 +154,7 @@ final class Changes {
                 return;
             }
             Outline outline = new Outline();
-            Long digest = session.digest(name, value, outline);
+            Long digest = digestLive(name, value, outline);
             boolean isUnchanged = known != null && Objects.equals(digest, known.digest);
             Long stamp = isUnchanged ? known.stamp : digest;
             parts.put(name, new Part(name, value, digest, stamp, outline));
@@ -181,12 +181,17 @@ final class Changes {
 
     private boolean hasChangedInPlace(Part part) {
         return !Parts.isImmutable(part.value)
-                && !Objects.equals(part.digest, session.digest(part.name, part.value, null));
+                && !Objects.equals(part.digest, digestLive(part.name, part.value, null));
+    }
+
+    /** Pages share a live object, and may hold its lock. */
+    private Long digestLive(String name, Object value, Outline outline) {
+        return turns.serialize(() -> session.digest(name, value, outline));
     }
 
     private boolean staysLocal(String name, Object value) {
         try {
-            return session.digest(name, value, null) == null;
+            return digestLive(name, value, null) == null;
         } catch (StoreException error) {
             // An attribute whose serialization fails would fail every later page too.
             return false;

@@ -41,7 +41,8 @@ final class ClusterSession extends StandardSession {
 
     @Override
     public Object getAttribute(String name) {
-        if (synchronizer.isCurrent() && synchronizer.isStored() && !synchronizer.hasTurn()) {
+        if (synchronizer.isCurrent() && synchronizer.isStored()
+                && !synchronizer.turns().isInside()) {
             prepareToFetch(name);
         }
         noteUse(name);

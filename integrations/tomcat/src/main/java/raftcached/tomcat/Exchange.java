@@ -149,7 +149,7 @@ final class Exchange {
         }
         try {
             if (request.isAsync()) {
-                save(Moment.HEADERS);
+                save(false);
             }
         } finally {
             locks.forEach(SessionLock::leave);
@@ -166,7 +166,7 @@ final class Exchange {
     }
 
     /** Saves the sessions, and returns the status of a failure, or 0. */
-    int save(Moment moment) {
+    int save(boolean isEndOfPage) {
         Object own = SESSION.get(request);
         if (own instanceof ClusterSession) {
             join((ClusterSession) own);
@@ -174,12 +174,8 @@ final class Exchange {
         try {
             if (failure == null) {
                 joined.forEach((session, losses) -> {
-                    if (moment == Moment.HEADERS) {
-                        session.synchronizer().saveUnlessStuck(losses);
-                    } else {
-                        // The session of another context has been left, and may have other pages.
-                        session.synchronizer().save(losses, moment == Moment.END && session == own);
-                    }
+                    // The session of another context has been left, and may have other pages.
+                    session.synchronizer().save(losses, isEndOfPage && session == own);
                     session.keepListed(isLogin);
                 });
             }
@@ -225,7 +221,4 @@ final class Exchange {
                     : "a page failed with status " + failureStatus, error);
         }
     }
-
-    /** What a save precedes: headers with more to come, the last byte, or the end of the page. */
-    enum Moment { HEADERS, LAST_BYTE, END }
 }

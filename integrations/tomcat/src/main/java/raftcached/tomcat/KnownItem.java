@@ -6,8 +6,8 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * A session's item as this Tomcat has last read or written it. The caller holds the lock of the
- * {@link Synchronizer}, except for the methods that say otherwise.
+ * A session's item as this Tomcat has last read or written it. The caller has one of the
+ * {@link Turns}, except for the methods that say otherwise.
  */
 final class KnownItem {
     /** Work outside pages reads the item this often at most, and may see a copy of this age. */

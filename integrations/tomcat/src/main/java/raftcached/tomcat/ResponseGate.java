@@ -15,6 +15,7 @@ import org.apache.coyote.ajp.AjpProcessor;
 import org.apache.coyote.http11.filters.VoidOutputFilter;
 import org.apache.coyote.http2.Http2OutputBuffer;
 import org.apache.tomcat.util.http.MimeHeaders;
+import org.apache.tomcat.util.net.NioChannel;
 import org.apache.tomcat.util.net.SocketWrapperBase;
 
 /**
@@ -104,7 +105,7 @@ final class ResponseGate implements ActionHook, OutputBuffer {
     }
 
     void onEndOfPage() {
-        failureStatus = exchange.save(Exchange.Moment.END);
+        failureStatus = exchange.save(true);
         hasPageEnded = true;
         if (response.isCommitted()) {
             abortIfFailed();
@@ -120,8 +121,7 @@ final class ResponseGate implements ActionHook, OutputBuffer {
             return;
         }
         if (isSaveDue && !hasPageEnded) {
-            failureStatus =
-                    exchange.save(isLast ? Exchange.Moment.LAST_BYTE : Exchange.Moment.HEADERS);
+            failureStatus = exchange.save(false);
             isSaveDue = false;
         }
         if (response.isCommitted()) {
@@ -160,10 +160,25 @@ final class ResponseGate implements ActionHook, OutputBuffer {
             if (output instanceof Http2OutputBuffer) {
                 ((Http2OutputBuffer) output).addFilter(new EndlessFilter());
             }
+            if (request.getProtocol().equals("HTTP/1.0")) {
+                resetOnClose();
+            }
             hook.action(ActionCode.CLOSE_NOW, null);
             if (hook instanceof AjpProcessor) {
                 ((SocketWrapperBase<?>) SOCKET.get(hook)).close();
             }
+        }
+    }
+
+    /** In HTTP/1.0, which nginx speaks by default, an orderly close completes the response. */
+    private void resetOnClose() {
+        Object socket = ((SocketWrapperBase<?>) SOCKET.get(hook)).getSocket();
+        try {
+            if (socket instanceof NioChannel) {
+                ((NioChannel) socket).getIOChannel().socket().setSoLinger(true, 0);
+            }
+        } catch (IOException error) {
+            // The connection has broken already.
         }
     }
 

@@ -64,10 +64,10 @@ final class Snapshot {
     static Snapshot take(String id, ClusterSession session, Changes changes,
             Map<String, Changes.Part> scanned) {
         for (int attempt = 1;; attempt++) {
-            Snapshot snapshot = new Snapshot(
+            Snapshot snapshot = of(
                     id, session, changes.complete(attempt == 1 ? scanned : Collections.emptyMap()));
             boolean isIntact = snapshot.hasOutlineOfDigests() || Arrays.equals(
-                    snapshot.attributes, new Snapshot(id, session, snapshot.parts).attributes);
+                    snapshot.attributes, of(id, session, snapshot.parts).attributes);
             boolean isAlone = session.usage().isAlone();
             if (isIntact && changes.areUnchanged(
                     snapshot.parts, name -> !isAlone || !Parts.isAttribute(name))) {
@@ -88,6 +88,10 @@ final class Snapshot {
 
     boolean matches(SessionStore.Found found) {
         return found != null && found.stored.revision == revision;
+    }
+
+    private static Snapshot of(String id, ClusterSession session, Map<String, Changes.Part> parts) {
+        return session.synchronizer().turns().serialize(() -> new Snapshot(id, session, parts));
     }
 
     private boolean hasOutlineOfDigests() {

@@ -20,16 +20,16 @@ final class Synchronizer {
     private final SessionManager manager;
     private final SessionStore store;
     private final Changes changes;
-    private final Turn.Lock lock = new Turn.Lock();
+    private final Turns turns;
 
-    // Written under the lock.
+    // Written during a turn.
     private volatile State state = State.CURRENT;
     /** The ID of the item: null before the first save, and the old ID during a rotation. */
     private volatile String storedId;
     /** Counts the moments at which changes of running pages may have been dropped. */
     private volatile int losses;
 
-    // Read and written under the lock.
+    // Read and written during a turn.
     private final KnownItem item;
     private long revision;
     private String lossReason;
@@ -38,7 +38,8 @@ final class Synchronizer {
         this.session = session;
         this.manager = manager;
         store = manager.store();
-        changes = new Changes(session);
+        turns = new Turns(manager);
+        changes = new Changes(session, turns);
         item = new KnownItem(manager);
     }
 
@@ -65,8 +66,7 @@ final class Synchronizer {
 
     /** Fills an empty session, and returns the copy that then serves its ID. */
     ClusterSession load(SessionStore.Found found) throws UndecodableException {
-        Turn turn = Turn.take(lock, manager);
-        try {
+        return turns.call(() -> {
             changes.reset(changes.decode(found.stored));
             remember(found);
             ClusterSession published = manager.publish(session);
@@ -75,47 +75,31 @@ final class Synchronizer {
                 refresh(found);
             }
             return published;
-        } finally {
-            turn.end();
-        }
+        });
     }
 
     /** Brings the session up to date for a new page, and tells whether it still has this ID. */
     boolean revalidate(String id) throws UndecodableException {
-        Turn turn = Turn.take(lock, manager);
-        try {
+        return turns.call(() -> {
             if (!hasEnded() && id.equals(storedId) && isStored()) {
                 refresh(pull());
             }
             return isCurrent() && id.equals(session.getIdInternal());
-        } finally {
-            turn.end();
-        }
+        });
     }
 
     KnownItem item() {
         return item;
     }
 
-    /** Tells whether this thread is inside a read or a save, as a listener may be. */
-    boolean hasTurn() {
-        return lock.isHeldByCurrentThread();
+    Turns turns() {
+        return turns;
     }
 
     /** Reads the item again. A failure is only logged, because the next save checks again. */
     void catchUp() {
         try {
-            Turn turn = Turn.takeUnlessStuck(lock, manager);
-            if (turn == null) {
-                return;
-            }
-            try {
-                if (isCurrent() && isStored()) {
-                    pull();
-                }
-            } finally {
-                turn.end();
-            }
+            turns.call(() -> isCurrent() && isStored() ? pull() : null);
         } catch (StoreException | UndecodableException error) {
             manager.report("a copy of a session may be outdated", error);
         }
@@ -123,76 +107,57 @@ final class Synchronizer {
 
     /** Stores the changes, or throws if any may have been dropped since {@link #losses}. */
     void save(int lossesBefore, boolean isEndOfPage) {
-        save(Turn.take(lock, manager), lossesBefore, isEndOfPage);
-    }
-
-    /** Like {@link #save}, for a page that saves again before its last byte. */
-    void saveUnlessStuck(int lossesBefore) {
-        // The cookie of a new ID must not leave before its item is stored.
-        Turn turn = isStored() ? Turn.takeUnlessStuck(lock, manager) : Turn.take(lock, manager);
-        if (turn != null) {
-            save(turn, lossesBefore, false);
-        }
-    }
-
-    private void save(Turn turn, int lossesBefore, boolean isEndOfPage) {
-        try {
+        turns.run(() -> {
             requireNoLoss(lossesBefore);
             if (isCurrent()) {
                 saveChanges(session.usage().fetched(isEndOfPage));
+                session.usage().markSaved();
             }
             requireNoLoss(lossesBefore);
             if (isEndOfPage && isCurrent() && isStored()) {
                 refreshAfterPage();
             }
-        } finally {
-            turn.end();
-        }
+        });
     }
 
     void delete() {
         if (hasEnded()) {
             return;
         }
-        Turn turn = Turn.take(lock, manager);
-        try {
-            if (storedId != null) {
-                store.delete(storedId, null);
+        turns.run(() -> {
+            turns.overtake();
+            try {
+                if (storedId != null) {
+                    store.delete(storedId, null);
+                }
+                state = State.DELETED;
+            } catch (StoreException error) {
+                becomeStale();
+                throw error;
             }
-            state = State.DELETED;
-        } catch (StoreException error) {
-            becomeStale();
-            throw error;
-        } finally {
-            turn.end();
-        }
+        });
     }
 
     /** Gives up an ID that is not yet stored, because a failed page does not send its cookie. */
     void abandonNewId() {
         if (isCurrent() && !isStored()) {
-            // The page's failure may be that it got no turn, so this wait has no timeout.
-            lock.lock();
-            try {
+            // The page's failure may be that it got no turn.
+            turns.force(() -> {
                 if (isCurrent() && !isStored()) {
                     becomeStale();
                 }
-            } finally {
-                lock.unlock();
-            }
+            });
         }
     }
 
     /** Takes note that an ID has no item, which is harmless if the session has left that ID. */
     void onMissing(String id) {
-        Turn turn = Turn.take(lock, manager);
-        try {
+        turns.run(() -> {
+            turns.overtake();
             if (!hasEnded() && id.equals(storedId)) {
                 state = State.VANISHED;
             }
-        } finally {
-            turn.end();
-        }
+        });
     }
 
     private void requireNoLoss(int lossesBefore) {
@@ -202,6 +167,7 @@ final class Synchronizer {
     }
 
     private void saveChanges(Set<String> fetched) {
+        turns.overtake();
         try {
             Deadline deadline = new Deadline(manager);
             while (isCurrent()) {
@@ -228,6 +194,8 @@ final class Synchronizer {
         } catch (UndecodableException error) {
             becomeStale();
             throw new StoreException("another Tomcat has stored an undecodable session", error);
+        } catch (Turns.Overtaken overtaken) {
+            throw overtaken;
         } catch (RuntimeException | Error error) {
             becomeStale();
             throw error;
@@ -303,6 +271,7 @@ final class Synchronizer {
     }
 
     private void apply(SessionStore.Found found, Set<String> fetched) throws UndecodableException {
+        turns.overtake();
         if (!isOurs(found)) {
             state = State.VANISHED;
             return;

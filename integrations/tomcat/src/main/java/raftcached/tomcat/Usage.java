@@ -6,6 +6,8 @@ import java.util.Set;
 /** Counts the pages that use a session, and notes the attributes that they may change in place. */
 final class Usage {
     private final Set<String> fetched = new HashSet<>();
+    /** The names of pages that have ended, until their save has, which others may overtake. */
+    private final Set<String> unsaved = new HashSet<>();
     private int pages;
     /** The thread of a page that has had the session to itself since it began, or null. */
     private Thread soleUser;
@@ -38,12 +40,18 @@ final class Usage {
         return fetched.contains(name);
     }
 
-    /** Returns the fetched names, and forgets them if the only page is ending. */
+    /** Returns the fetched names, which end with the next save if the only page is ending. */
     synchronized Set<String> fetched(boolean isEndOfPage) {
         Set<String> names = new HashSet<>(fetched);
+        names.addAll(unsaved);
         if (isEndOfPage && pages <= 1) {
+            unsaved.addAll(fetched);
             fetched.clear();
         }
         return names;
+    }
+
+    synchronized void markSaved() {
+        unsaved.clear();
     }
 }

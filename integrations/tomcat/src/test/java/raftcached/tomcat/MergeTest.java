@@ -124,25 +124,6 @@ class MergeTest extends TwoManagers {
     }
 
     @Test
-    void headersDoNotWaitForASaveThatWaitsForThePage() throws InterruptedException {
-        String id = create(one, "set", Collections.synchronizedSet(new HashSet<>()));
-        Page printing = open(one, id);
-        Page ending = open(one, id);
-        Thread saver = new Thread(ending::end);
-        synchronized (printing.collection("set")) {
-            saver.start();
-            while (saver.getState() != Thread.State.BLOCKED) {
-                Thread.yield();
-            }
-            printing.collection("set").add("tea");
-            printing.session.synchronizer().saveUnlessStuck(0);
-        }
-        saver.join();
-        printing.end();
-        assertEquals(Collections.singleton("tea"), read(other, id, "set"));
-    }
-
-    @Test
     void aSecondFactorNeverReachesAnotherUser() {
         for (boolean isLoginFirst : new boolean[] {true, false}) {
             String id = create(one, USER, "eve");
