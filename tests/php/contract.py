@@ -8,7 +8,6 @@ from shopper import BEFORE_EXPIRY, COOKIE, Shopper, ask, flag, same, shown, wait
 WRITE = r"cas "
 CREATE = r"add "
 FIREWALL = """security:
-  enable_authenticator_manager: true
   password_hashers: {Symfony\\Component\\Security\\Core\\User\\InMemoryUser: plaintext}
   providers: {users: {memory: {users: {ann: {password: tea, roles: ROLE_USER}}}}}
   firewalls: {main: {lazy: true, form_login: {check_path: /login}, logout: ~}}

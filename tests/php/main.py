@@ -15,6 +15,7 @@ import balancer
 import contract
 import crawler
 import locks
+import mediawiki
 import neighbours
 import old_files
 import outages
@@ -30,7 +31,7 @@ from servers import IS_QUICK, PREFIXES, Site
 def cases() -> Iterator[tuple[str, Callable[..., None], list[str]]]:
     """The topic, the function and its arguments after the site."""
     modules = [contract, plain, locks, rotations, old_files, neighbours, balancer, situations]
-    for module in (*modules, outages, phpmyadmin, roundcube, crawler):
+    for module in (*modules, outages, phpmyadmin, roundcube, mediawiki, crawler):
         for name, test in vars(module).items():
             if name.startswith("test_" if IS_QUICK else ("test_", "full_test_")):
                 if "framework" in inspect.signature(test).parameters:

@@ -53,7 +53,7 @@ find_last_release() {
 sites() {
     if [ -z "${QUICK-}" ]; then
         "$root/tests/run" --install dbconfig-no-thanks phpmyadmin mariadb-server-core \
-            mariadb-client-core roundcube-core roundcube-sqlite3
+            mariadb-client-core roundcube-core roundcube-sqlite3 mediawiki
         find_last_release
     fi
     play "$@"
@@ -64,13 +64,18 @@ install_php() {
     micromamba create --quiet --yes --prefix "$1" --channel conda-forge "php=$(basename "$1")"
 }
 
-# Unpacks the Symfony and Laravel of Debian 13.
+# Unpacks the Symfony and Laravel of the Debian suite after which the directory is named.
 install_frameworks() {
+    local suite
+    suite=$(basename "$1")
     "$root/tests/run" --install debian-archive-keyring
-    debian_apt "$1" trixie install --download-only --no-install-recommends \
+    # The suite experimental has a newer Symfony, and takes all else from sid.
+    printf 'Package: php-symfony-*\nPin: release a=experimental\nPin-Priority: 990\n' > "$1/pins"
+    debian_apt "$1" "${suite/experimental/sid experimental}" install --download-only \
+        --no-install-recommends -o "Dir::Etc::preferences=$1/pins" \
         php-laravel-framework php-symfony-{framework-bundle,security-bundle,yaml}
     find "$1/archives" -name 'php-*_all.deb' -exec dpkg --extract {} "$1" ';'
-    find "$1/usr" -name autoload.php -exec sed -i 's|/usr/share/php/||g' {} +
+    find "$1/usr" -name '*autoload.php' -exec sed -i 's|/usr/share/php/||g' {} +
 }
 
 versions() {
@@ -82,7 +87,11 @@ versions() {
     done
     echo "Symfony and Laravel of Debian 13"
     cached "$installed/trixie" install_frameworks "$here/run.sh"
-    QUICK=1 PHP_LIBRARIES="$installed/trixie/usr/share/php" play "(symfony|laravel|worker).*${1-}"
+    QUICK=1 PHP_LIBRARIES="$installed/trixie/usr/share/php" play "(symfony|laravel|worker).*${1-}" || status=1
+    echo "The newest Symfony and Laravel that Debian has, on a PHP without memcached"
+    cached "$installed/experimental" install_frameworks "$here/run.sh"
+    QUICK=1 PHP_LIBRARIES="$installed/experimental/usr/share/php" PHP_CGI="$installed/8.5/bin/php-cgi" \
+        play "^(?!.*(switch|memcached)).*(symfony|laravel|worker).*${1-}" || status=1
     return "$status"
 }
 

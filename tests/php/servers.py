@@ -18,7 +18,9 @@ from deployment import Deployment
 from text_proxy import TextProxy
 
 APPS = pathlib.Path(__file__).with_name("apps")
-PREFIXES = {"php": "memc.sess.key.", "symfony": "sf2s", "laravel": "laravel.sessions:"}
+# Laravel's prefix has no colon from version 11.
+LARAVEL = "laravel.sessions" + ("" if "experimental" in os.environ.get("PHP_LIBRARIES", "") else ":")
+PREFIXES = {"php": "memc.sess.key.", "symfony": "sf2s", "laravel": LARAVEL}
 IS_QUICK = bool(os.environ.get("QUICK"))
 TIMEOUT_S = 60
 PHP_FPM = max(pathlib.Path("/usr/sbin").glob("php-fpm*"))
@@ -118,7 +120,7 @@ class Server:
         )
         argv: list[object] = [PHP_FPM, "-F", "-y", home / "fpm.conf"]
         env = None
-        if store == "ours" and (other := os.environ.get("PHP_CGI")):
+        if store in ("ours", "files") and (other := os.environ.get("PHP_CGI")):
             argv, env = [other, "-b", address], {"PHP_FCGI_CHILDREN": str(worker_count)}
         self.php = Process(home.name, [*argv, "-c", home / "php.ini"], home.parent, env)
         argv = ["/usr/sbin/nginx", "-e", "stderr", "-p", home, "-c", "nginx.conf"]

@@ -18,7 +18,6 @@ final class Kernel extends \Symfony\Component\HttpKernel\Kernel
     {
         yield new FrameworkBundle();
         if (is_file(__DIR__ . '/security.yaml')) {
-            require_once 'Symfony/Bundle/SecurityBundle/autoload.php';
             yield new \Symfony\Bundle\SecurityBundle\SecurityBundle();
         }
     }
@@ -45,6 +44,9 @@ final class Kernel extends \Symfony\Component\HttpKernel\Kernel
             'secret' => 'test',
             'session' => ['storage_factory_id' => 'session.storage.factory.native'],
         ]);
+        if (self::MAJOR_VERSION < 6 && is_file(__DIR__ . '/security.yaml')) {
+            $container->extension('security', ['enable_authenticator_manager' => true]);
+        }
         $container->import('*.yaml');
     }
 

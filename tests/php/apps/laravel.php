@@ -9,6 +9,8 @@ require 'Illuminate/autoload.php';
 require 'vendor/autoload.php';
 
 $app = new Foundation\Application(__DIR__);
+// Debian's package of Laravel 13 lacks the default configuration.
+method_exists($app, 'dontMergeFrameworkConfiguration') && $app->dontMergeFrameworkConfiguration();
 $app->singleton(ExceptionHandler::class, Foundation\Exceptions\Handler::class);
 $app->booted(function () {
     require 'provider.php';

@@ -4,6 +4,9 @@ use Symfony\Component\HttpFoundation\Request;
 
 require 'Symfony/Bundle/FrameworkBundle/autoload.php';
 require_once 'Symfony/Component/Yaml/autoload.php';
+if (is_file('security.yaml')) {
+    require_once 'Symfony/Bundle/SecurityBundle/autoload.php';
+}
 require 'vendor/autoload.php';
 
 $kernel = new App\Kernel('prod', false);

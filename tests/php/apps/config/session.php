@@ -10,5 +10,6 @@ return [
     'cookie' => 'PHPSESSID',
     'path' => '/',
     'domain' => null,
+    'secure' => false,
     'lottery' => [2, 100],
 ];
