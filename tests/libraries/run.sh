@@ -4,5 +4,5 @@
 # usage: run.sh [OPTION]... [STACK | LANGUAGE]...    see --help
 set -euo pipefail
 tests=$(cd "$(dirname "$0")/.." && pwd)
-export PYTHONPATH="$tests/shared:$tests/stores:$tests/stores/slow"
+export PYTHONPATH="$tests/shared:$tests/stores:$tests/stores/slow:$tests/php:$tests/tomcat/manager"
 exec python3 -uB "$tests/libraries/main.py" "$@"

@@ -8,6 +8,7 @@ import datetime
 import enum
 import os
 import pathlib
+import re
 import subprocess
 from collections.abc import Mapping, Sequence
 
@@ -25,7 +26,7 @@ class Outcome(enum.IntEnum):
     """From best to worst."""
 
     OK = 0
-    # A page has failed, and nothing is lost.
+    # A page has failed or had to wait, and nothing is lost.
     REFUSED = 1
     # An answered change is lost or undone, or the user is logged out or stuck.
     WRONG = 2
@@ -36,6 +37,8 @@ class Port(enum.Enum):
 
     MEMCACHED = enum.auto()
     REDIS = enum.auto()
+    # In a Redis server, because the client needs commands that the Redis port lacks.
+    REAL_REDIS = enum.auto()
     # In the files or the memory of one server.
     NONE = enum.auto()
 
@@ -56,6 +59,8 @@ class Setup:
     password_file: pathlib.Path | None = None
     # Whether the application lacks the class of the step `coupon`.
     is_next_release: bool = False
+    # With `OURS`: the lifetime of a session, or 0 for that of the page.
+    lifetime_s: int = 0
 
     @property
     def address(self) -> str:
@@ -83,8 +88,14 @@ class Stack(abc.ABC):
     no_switch: Sequence[str] = ()
     # The situations, by function name, in which the page admits an outcome other than OK.
     limits: Mapping[str, Outcome] = {}
+    # The situations that hold only if all pages of a user reach the same server.
+    needs_affinity: Sequence[str] = ()
     # The round trips of a page that changes nothing.
     round_trips = 1
+    # The status of a page that cannot read its session.
+    unavailable = 503
+    # Whether a page that only reads extends the session's lifetime.
+    renews_on_read = True
     # Whether CI runs this stack.
     is_quick = True
 
@@ -99,6 +110,10 @@ class Stack(abc.ABC):
     @abc.abstractmethod
     def key(self, cookie: str) -> str:
         """The key of the session with this cookie value, with our library's defaults."""
+
+    def is_waiting(self, setup: Setup, cookie: str, commands: Sequence[str]) -> bool:
+        """Whether a page waits for a lock. `commands` are those that our library has sent since."""
+        return sum(bool(re.match(r"ms \S*lock", command)) for command in commands) > 1
 
 
 def blocks(page: str) -> dict[str, str]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import pathlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from cluster import HOST, Process, free_ports, http_get, wait_until
 from stack import OURS, Port, Setup, Stack
@@ -15,13 +16,15 @@ START_S = 240
 
 
 class Server:
-    """One web server. If it is watched, `proxy` sees its traffic to the store."""
+    """One web server. If it has a `proxy`, that sees its traffic to the store."""
 
-    proxy: TextProxy
-
-    def __init__(self, stack: Stack, setup: Setup) -> None:
-        self.stack, self.setup, self.port = stack, setup, setup.http_port
+    def __init__(self, stack: Stack, setup: Setup, proxy: TextProxy | None) -> None:
+        self.stack, self.setup, self.proxy = stack, setup, proxy
+        self.port, self.cookie = setup.http_port, stack.cookie
         self.processes = stack.processes(setup)
+
+    def __str__(self) -> str:
+        return self.setup.home.name
 
     def start(self) -> None:
         for process in self.processes:
@@ -37,6 +40,17 @@ class Server:
         for process in self.processes:
             process.kill()
 
+    def watch_lock(self, cookie: str) -> Callable[[], bool]:
+        commands: list[str] = []
+        if self.proxy:
+            self.proxy.take()
+
+        def is_waiting() -> bool:
+            commands.extend(self.proxy.take().commands if self.proxy else [])
+            return self.stack.is_waiting(self.setup, cookie, commands)
+
+        return is_waiting
+
 
 class Site(Testbed):
     """`agents` has the process and the memcached port of each agent."""
@@ -45,6 +59,8 @@ class Site(Testbed):
         super().__init__(directory)
         self.installed: set[Stack] = set()
         self.redis_ports = free_ports(2)
+        # The real Redis servers of the current scope, with their ports.
+        self.redis_servers: dict[Process, int] = {}
 
     def start(self, memory_mb: int = 256) -> None:
         self.nodes = self.deploy("-m", memory_mb)
@@ -56,6 +72,17 @@ class Site(Testbed):
         self.running.callback(process.kill)
         launch(process, port)
 
+    def redis(self) -> int:
+        """The port of a real Redis that keeps its items through a restart."""
+        if not self.redis_servers:
+            home, [port] = self.home("redis"), free_ports(1)
+            argv = ["redis-server", "--bind", HOST, "--port", port, "--appendonly", "yes"]
+            process = Process(home.name, argv, self.directory, work=home)
+            self.run(process, port)
+            self.redis_servers[process] = port
+            self.running.callback(self.redis_servers.clear)
+        return next(iter(self.redis_servers.values()))
+
     def server(
         self,
         stack: Stack,
@@ -64,35 +91,57 @@ class Site(Testbed):
         agent: int = 0,
         port: int = 0,
         is_watched: bool = False,
-        like: str = "",
-        password_file: pathlib.Path | None = None,
-        is_next_release: bool = False,
+        **settings: Any,
     ) -> Server:
-        """Starts a web server, whose store is at `port`, or else at one of the two agents."""
+        """Starts a web server, whose store is at `port`, or else at one of the two agents.
+
+        `settings` are further fields of its `Setup`.
+        """
         if stack not in self.installed:
             stack.install()
             self.installed.add(stack)
-        is_redis = stack.stock.get(store) is Port.REDIS
-        port = port or (self.redis_ports[agent] if is_redis else self.agents[agent][1])
-        if is_watched:
-            proxy = self.running.enter_context(TextProxy(port))
-            port = proxy.port
+        kind = stack.stock.get(store)
+        if kind is Port.REAL_REDIS:
+            port = port or self.redis()
+        port = port or (self.redis_ports[agent] if kind is Port.REDIS else self.agents[agent][1])
+        proxy = self.running.enter_context(TextProxy(port)) if is_watched else None
         home, [http_port] = self.home(f"{stack.name}-{store}"), free_ports(1)
-        setup = Setup(store, home, http_port, port, like, password_file, is_next_release)
-        server = Server(stack, setup)
-        if is_watched:
-            server.proxy = proxy
+        setup = Setup(store, home, http_port, proxy.port if proxy else port, **settings)
+        server = Server(stack, setup, proxy)
         self.running.callback(server.kill)
         server.start()
         return server
 
+    def pair(self, stack: Stack, store: str = OURS, **settings: Any) -> tuple[Server, Server]:
+        """Two servers with an agent each, of which the second has the next release.
+
+        A store that cannot be shared gets one server, twice.
+        """
+        first = self.server(stack, store, **settings)
+        if stack.stock.get(store) is Port.NONE:
+            return first, first
+        return first, self.server(stack, store, agent=1, is_next_release=True, **settings)
+
     @contextlib.contextmanager
-    def outage(self) -> Iterator[None]:
-        """Kills the agents, and starts them again afterwards."""
-        for agent, _ in self.agents:
-            agent.kill()
+    def down(self, processes: dict[Process, int]) -> Iterator[None]:
+        for process in processes:
+            process.kill()
         try:
             yield
         finally:
-            for agent, port in self.agents:
-                launch(agent, port)
+            for process, port in processes.items():
+                launch(process, port)
+
+    def without_agents(self) -> contextlib.AbstractContextManager[None]:
+        return self.down(dict(self.agents) | self.redis_servers)
+
+    @contextlib.contextmanager
+    def without_quorum(self) -> Iterator[None]:
+        leader = self.nodes.leader()
+        victims = {
+            self.nodes.processes[node]: self.nodes.admin_ports[node]
+            for node in (leader, (leader + 1) % 3)
+        }
+        with self.down(victims | self.redis_servers):
+            yield
+        self.nodes.wait_healthy()

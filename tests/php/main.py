@@ -23,14 +23,13 @@ import phpmyadmin
 import plain
 import rotations
 import roundcube
-import situations
 from cluster import Report
 from servers import IS_QUICK, PREFIXES, Site
 
 
 def cases() -> Iterator[tuple[str, Callable[..., None], list[str]]]:
     """The topic, the function and its arguments after the site."""
-    modules = [contract, plain, locks, rotations, old_files, neighbours, balancer, situations]
+    modules = [contract, plain, locks, rotations, old_files, neighbours, balancer]
     for module in (*modules, outages, phpmyadmin, roundcube, mediawiki, crawler):
         for name, test in vars(module).items():
             if name.startswith("test_" if IS_QUICK else ("test_", "full_test_")):

@@ -2,28 +2,28 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import pathlib
 import re
 import shutil
 import signal
 import subprocess
-import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Sequence
 
 import pages
-from cluster import HOST, ROOT, Process, free_ports, listens, stock_memcached, wait_until
-from deployment import Deployment
+from cluster import HOST, ROOT, Process, free_ports, wait_until
+from testbed import Testbed
+from testbed import launch as launch
 from text_proxy import TextProxy
 
 APPS = pathlib.Path(__file__).with_name("apps")
+COOKIE = "PHPSESSID"
 # Laravel's prefix has no colon from version 11.
 LARAVEL = "laravel.sessions" + ("" if "experimental" in os.environ.get("PHP_LIBRARIES", "") else ":")
 PREFIXES = {"php": "memc.sess.key.", "symfony": "sf2s", "laravel": LARAVEL}
 IS_QUICK = bool(os.environ.get("QUICK"))
 TIMEOUT_S = 60
-PHP_FPM = max(pathlib.Path("/usr/sbin").glob("php-fpm*"))
+PHP_FPM = max(pathlib.Path("/usr/sbin").glob("php-fpm*"), default="php-fpm")
 PROJECT = '{"repositories": {"packagist.org": false}, "autoload": {"psr-4": {"App\\\\": ""}}}'
 PHP_INI = """display_errors = 0
 log_errors = 1
@@ -97,21 +97,33 @@ def last_release() -> str:
     return next(line.split()[0] for line in lines if not line.startswith("#"))
 
 
-def launch(process: Process, port: int) -> None:
-    process.start()
-    wait_until(f"{process.name} listens", lambda: process.check() or listens(port), TIMEOUT_S)
+def is_waiting(home: pathlib.Path, session: str, commands: Sequence[str]) -> bool:
+    """Whether these commands repeat a session's lock, or a process waits for that of its file."""
+    lock = rf"m[gs] \S+(lock\.|session:){session} "
+    if sum(bool(re.match(lock, command)) for command in commands) > 1:
+        return True
+    locks = pathlib.Path("/proc/locks").read_text()
+    files = home.glob(f"var/**/sess_{session}")
+    return any(re.search(rf"->.*:{file.stat().st_ino} ", locks) for file in files)
 
 
 class Server:
     """One web server. With our handler, `proxy` sees its traffic to the store."""
 
+    cookie = COOKIE
     proxy: TextProxy
 
     def __init__(
-        self, framework: str, store: str, home: pathlib.Path, script: str, worker_count: int
+        self,
+        framework: str,
+        store: str,
+        home: pathlib.Path,
+        script: str,
+        worker_count: int,
+        port: int = 0,
     ) -> None:
         self.framework, self.store, self.home = framework, store, home
-        self.port, self.php_port = free_ports(2)
+        self.port, self.php_port = port or free_ports(1)[0], free_ports(1)[0]
         address = f"{HOST}:{self.php_port}"
         pool = FPM.format(home=home, address=address, worker_count=worker_count)
         (home / "fpm.conf").write_text(pool)
@@ -144,75 +156,24 @@ class Server:
         self.php.child.send_signal(signal.SIGUSR2)
         wait_until("PHP-FPM reloads", lambda: log.read_bytes().count(ready) > count, TIMEOUT_S)
 
-    def is_file_awaited(self, session: str) -> bool:
-        """Whether any process waits for the lock of this server's file of a session."""
-        locks = pathlib.Path("/proc/locks").read_text()
-        files = self.home.glob(f"var/**/sess_{session}")
-        return any(re.search(rf"->.*:{file.stat().st_ino} ", locks) for file in files)
+    def watch_lock(self, cookie: str) -> Callable[[], bool]:
+        commands: list[str] = []
+        if self.store == "ours":
+            self.proxy.take()
+
+        def waits() -> bool:
+            commands.extend(self.proxy.take().commands if self.store == "ours" else [])
+            return is_waiting(self.home, cookie, commands)
+
+        return waits
 
     def wait_logged(self, text: str) -> None:
         log = self.php.log
         wait_until(f"the log has {text!r}", lambda: text.encode() in log.read_bytes(), TIMEOUT_S)
 
 
-class Site:
+class Site(Testbed):
     """README's deployment with two agents, and the web servers that a test adds."""
-
-    def __init__(
-        self, directory: pathlib.Path, deployment: Callable[..., Deployment] = Deployment
-    ) -> None:
-        self.directory, self.deployment = directory, deployment
-        self.running = contextlib.ExitStack()
-
-    @contextlib.contextmanager
-    def scope(self) -> Iterator[None]:
-        """Stops at its end whatever was started inside."""
-        outer, self.running = self.running, contextlib.ExitStack()
-        try:
-            with self.running:
-                yield
-        finally:
-            self.running = outer
-
-    def deploy(self, *options: object, secret: pathlib.Path | None = None) -> Deployment:
-        nodes = self.deployment(self.home("cluster"), options)
-        self.running.callback(nodes.stop)
-        if secret:
-            shutil.copy(secret, nodes.files)
-        for process in nodes.links + nodes.processes:
-            process.start()
-        return nodes
-
-    def start(self, memory_mb: int = 64) -> None:
-        self.nodes = self.deploy("-m", memory_mb)
-        self.nodes.wait_healthy()
-        self.agents = [self.agent(), self.agent()]
-
-    def agent(self, *options: object, binary: str = "") -> tuple[Process, int]:
-        agent, port = self.nodes.agent(self.home("agent"))
-        agent.argv[0] = binary or agent.argv[0]
-        agent.argv += map(str, options)
-        self.running.callback(agent.kill)
-        if "-s" in options:
-            agent.start()
-            path = pathlib.Path(agent.argv[agent.argv.index("-s") + 1])
-            wait_until("the agent listens", path.exists, TIMEOUT_S)
-        else:
-            launch(agent, port)
-        return agent, port
-
-    def memcached(self) -> int:
-        """Starts a stock memcached, and returns its port."""
-        port = free_ports(1)[0]
-        process = Process("memcached", stock_memcached(port), self.home("memcached"))
-        self.running.callback(process.kill)
-        launch(process, port)
-        return port
-
-    def home(self, name: str) -> pathlib.Path:
-        home = pathlib.Path(tempfile.mkdtemp(prefix=f"{name}-", dir=self.directory))
-        home.chmod(0o755)
-        return home
 
     def checkout(self, commit: str) -> pathlib.Path:
         """Exports what the handler's build needs at a commit."""
@@ -269,23 +230,30 @@ class Site:
         `commit` selects an earlier version of our handler.
         """
         home = self.home(f"{framework}-{store}")
-        shutil.copytree(self.install(framework, commit), home, dirs_exist_ok=True)
-        for writable in (home / "var", home / "bootstrap/cache"):
-            writable.mkdir(parents=True)
-            writable.chmod(0o777)
         server = Server(framework, store, home, script or f"{framework}.php", worker_count)
         port = port or self.agents[agent][1]
         if store == "ours" and not address:
             server.proxy = self.running.enter_context(TextProxy(port))
             port = server.proxy.port
         address = (address or f"{HOST}:{port}") + (options and f"?{options}")
-        files = settings(framework, store, home)
+        self.configure(server, address, port, ini, commit)
+        self.running.callback(server.kill)
+        server.start()
+        return server
+
+    def configure(
+        self, server: Server, address: str, port: int, ini: str = "", commit: str = ""
+    ) -> None:
+        """Installs the shop in a server's home. `port` is for the code that takes no address."""
+        home = server.home
+        shutil.copytree(self.install(server.framework, commit), home, dirs_exist_ok=True)
+        for writable in (home / "var", home / "bootstrap/cache"):
+            writable.mkdir(parents=True)
+            writable.chmod(0o777)
+        files = settings(server.framework, server.store, home)
         libraries = self.libraries()
         files["php.ini"] = f"{PHP_INI}include_path = .:{libraries}\n{files.get('php.ini', '')}{ini}"
         for name, text in files.items():
             text = text.replace(f"{HOST}:11211", address).replace(f"{HOST}:6379", address)
             text = text.replace(", 11211)", f", {port})").replace("/usr/local", str(home))
             (home / name).write_text(text)
-        self.running.callback(server.kill)
-        server.start()
-        return server

@@ -25,7 +25,7 @@ final class Kernel extends \Symfony\Component\HttpKernel\Kernel
     public function page(Request $request): Response
     {
         $session = $request->getSession();
-        return new Response(Shop::page([
+        return Shop::response([
             'get' => fn ($name) => $session->get($name),
             'set' => fn ($name, $value) => $session->set($name, $value),
             'rotate' => fn () => $session->migrate(true),
@@ -35,7 +35,12 @@ final class Kernel extends \Symfony\Component\HttpKernel\Kernel
             'flashed' => fn () => $session->getFlashBag()->get('note')[0] ?? null,
             'close' => fn () => $session->save(),
             'start' => fn () => $session->start(),
-        ], $request->query->get('do', '')));
+        ], $request->query->get('do', ''));
+    }
+
+    public function plain(): Response
+    {
+        return new Response();
     }
 
     protected function configureContainer(ContainerConfigurator $container): void
@@ -53,6 +58,7 @@ final class Kernel extends \Symfony\Component\HttpKernel\Kernel
     protected function configureRoutes(RoutingConfigurator $routes): void
     {
         $routes->add('page', '/')->controller('kernel::page');
+        $routes->add('plain', '/plain')->controller('kernel::plain');
         $routes->add('login', '/login');
         $routes->add('logout', '/logout');
     }

@@ -2,6 +2,10 @@
 
 namespace App;
 
+use Symfony\Component\HttpFoundation\RedirectResponse;
+use Symfony\Component\HttpFoundation\Response;
+use Symfony\Component\HttpFoundation\StreamedResponse;
+
 /** Runs the steps in the parameter `do`, such as `login:ann,add:tea`, and shows the session. */
 final class Shop
 {
@@ -21,8 +25,9 @@ final class Shop
             'prose' => fn ($len) => $set('text', self::prose($len)),
             'take' => fn ($name) => [$get($name), $set($name, null)][0],
             'verify' => fn () => $set('verified', $get('user')),
-            // See SlowPage in tests/stores/slow/browser.py.
-            'wait' => fn () => fread(fsockopen('127.0.0.1', (int) $_COOKIE['backend']), 1),
+            'wait' => fn () => self::wait(),
+            // No release has this class.
+            'coupon' => fn () => $set('coupon', unserialize('O:6:"Coupon":0:{}')),
             'throw' => fn () => intdiv(1, 0),
             'closure' => fn () => $set('token', fn () => 0),
         ];
@@ -35,6 +40,31 @@ final class Shop
             $shown[$name] = $actions[$name](...$arguments);
         }
         return json_encode(array_combine(self::NAMES, array_map($get, self::NAMES)) + $shown);
+    }
+
+    /** The page in Symfony or Laravel, where the last step may select another kind of response. */
+    public static function response(array $session, string $steps): Response
+    {
+        $body = self::page($session + ['redirect' => fn () => null, 'stream' => fn () => null], $steps);
+        if (preg_match('/\bstream$/', $steps)) {
+            return new StreamedResponse([self::class, 'stream']);
+        }
+        return preg_match('/\bredirect$/', $steps) ? new RedirectResponse('/') : new Response($body);
+    }
+
+    public static function stream(): void
+    {
+        echo "first\n";
+        ob_get_level() && ob_flush();
+        flush();
+        self::wait();
+        echo "last\n";
+    }
+
+    /** See SlowPage in tests/stores/slow/browser.py. */
+    private static function wait(): string
+    {
+        return fread(fsockopen('127.0.0.1', (int) $_COOKIE['backend']), 1);
     }
 
     /** Repeats words at many distances, so that a compressor uses all of its instructions. */

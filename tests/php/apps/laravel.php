@@ -14,7 +14,7 @@ method_exists($app, 'dontMergeFrameworkConfiguration') && $app->dontMergeFramewo
 $app->singleton(ExceptionHandler::class, Foundation\Exceptions\Handler::class);
 $app->booted(function () {
     require 'provider.php';
-    $page = fn (Request $request) => App\Shop::page([
+    $page = fn (Request $request) => App\Shop::response([
         'get' => fn ($name) => session($name),
         'set' => fn ($name, $value) => session()->put($name, $value),
         'rotate' => fn () => session()->regenerate(true),
@@ -25,6 +25,7 @@ $app->booted(function () {
         'close' => fn () => session()->save(),
         'start' => fn () => session()->start(),
     ], $request->query('do', ''));
+    Route::get('/plain', fn () => '');
     $route = Route::get('/', $page)->middleware(Illuminate\Session\Middleware\StartSession::class);
     if (isset($_GET['block'])) {
         $route->block(60, 60);

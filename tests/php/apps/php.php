@@ -3,6 +3,9 @@
 // An application that knows nothing of its session handler.
 require 'Shop.php';
 
+if ($_SERVER['REQUEST_URI'] === '/plain') {
+    exit;
+}
 if (isset($_GET['lifetime'])) {
     ini_set('session.gc_maxlifetime', $_GET['lifetime']);
 }
@@ -32,6 +35,7 @@ echo App\Shop::page([
     'exit' => fn () => exit('{}'),
     'status' => fn ($status) => http_response_code((int) $status),
     'redirect' => fn () => header('Location: /thanks'),
+    'stream' => fn () => [session_write_close(), App\Shop::stream(), exit],
     'print' => fn ($len) => print(str_repeat(' ', $len)),
     'flush' => fn () => [ob_get_level() && ob_flush(), flush()],
     'trim' => fn () => ob_start(fn ($output) => trim($output)),

@@ -3,7 +3,9 @@
 import concurrent.futures
 import contextlib
 import http.client
+import select
 import socket
+from collections.abc import Iterator
 
 import cluster
 
@@ -19,6 +21,15 @@ class Browser:
 
     def request(self, port: int, path: str, form: str | None = None, **cookies: int) -> Page:
         """Returns the status, and the body or the target of a redirect."""
+        with self.response(port, path, form, **cookies) as reply:
+            body = reply.read().decode()
+        return reply.status, reply.headers.get("Location", body)
+
+    @contextlib.contextmanager
+    def response(
+        self, port: int, path: str, form: str | None = None, **cookies: int
+    ) -> Iterator[http.client.HTTPResponse]:
+        """Begins when the headers have arrived, and their cookies are stored."""
         pairs = [f"{name}={value}" for name, value in {**self.cookies, **cookies}.items()]
         headers = {"Cookie": "; ".join(pairs)} if pairs else {}
         if form:
@@ -27,11 +38,10 @@ class Browser:
         with contextlib.closing(connection):
             connection.request("POST" if form else "GET", path, form, headers)
             reply = connection.getresponse()
-            body = reply.read().decode()
-        for header in reply.headers.get_all("Set-Cookie") or []:
-            name, _, value = header.partition(";")[0].partition("=")
-            self.cookies[name] = value
-        return reply.status, reply.headers.get("Location", body)
+            for header in reply.headers.get_all("Set-Cookie") or []:
+                name, _, value = header.partition(";")[0].partition("=")
+                self.cookies[name] = value
+            yield reply
 
     def open_tab(self, port: int, path: str, **cookies: int) -> concurrent.futures.Future[Page]:
         pool = concurrent.futures.ThreadPoolExecutor(1)
@@ -52,6 +62,9 @@ class SlowPage:
         self.call: socket.socket | None = None
         self.tab = browser.open_tab(port, path, backend=self.listener.getsockname()[1])
 
+    def is_loaded(self) -> bool:
+        return self.call is not None or bool(select.select([self.listener], [], [], 0)[0])
+
     def wait_loaded(self) -> socket.socket:
         if self.call is None:
             with self.listener:
@@ -59,7 +72,8 @@ class SlowPage:
         return self.call
 
     def finish(self) -> Page:
-        self.wait_loaded().close()
+        cluster.wait_until("the page runs", lambda: self.tab.done() or self.is_loaded(), TIMEOUT_S)
+        (self.wait_loaded() if self.is_loaded() else self.listener).close()
         return self.tab.result()
 
 

@@ -1,0 +1,75 @@
+"""The rows of the table in which the store is away. They all share one outage.
+
+Each situation is a generator, which yields when the outage is to begin, and when it may end.
+"""
+
+import concurrent.futures
+import contextlib
+from collections.abc import Callable, Generator
+
+from browser import Page
+from cluster import HOST, http_get
+from shopping import NO_ANSWER, same, settle
+from situations import User, judge
+from stack import OURS, Outcome
+from web import Server
+
+Play = Generator[None, None, Outcome]
+Situation = Callable[[User, Server], Play]
+# Our libraries give up after about 3 s, and a page that saves may try twice.
+FAILS_WITHIN_S = 10
+TAB_COUNT = 6
+
+
+def answer(tab: concurrent.futures.Future[Page]) -> Page:
+    """Status 0 stands for no answer in time."""
+    with contextlib.suppress(*NO_ANSWER):
+        if settle(tab.done, FAILS_WITHIN_S):
+            return tab.result()
+    return 0, ""
+
+
+def an_outage_logs_nobody_out(user: User, other: Server) -> Play:
+    yield
+    status, _ = answer(user.open_tab(other.port, "/?do=set:size:9"))
+    if other.setup.store == OURS:
+        same(status, other.stack.unavailable)
+    yield
+    return judge(status != 200 and user.do()["user"] == "ann")
+
+
+def an_outage_holds_up_no_page(user: User, other: Server) -> Play:
+    yield
+    tabs = [user.twin().open_tab(other.port, "/?do=") for _ in range(TAB_COUNT)]
+    plain = http_get(f"http://{HOST}:{other.port}/plain", FAILS_WITHIN_S)[0]
+    is_prompt = plain == 200 and settle(lambda: all(tab.done() for tab in tabs), FAILS_WITHIN_S)
+    yield
+    return Outcome.OK if is_prompt else Outcome.REFUSED
+
+
+def fails_with(steps: str, user: User) -> Play:
+    slow = user.slow(f"wait,{steps}")
+    yield
+    slow.wait_loaded().close()
+    status, _ = answer(slow.tab)
+    if user.server.setup.store == OURS:
+        same(status, 500)
+    yield
+    return judge(status != 200)
+
+
+def a_lost_change_fails_its_page(user: User, other: Server) -> Play:
+    outcome = yield from fails_with("set:size:9", user)
+    return max(outcome, judge(user.do()["user"] == "ann"))
+
+
+def a_lost_logout_fails_its_page(user: User, other: Server) -> Play:
+    return (yield from fails_with("logout", user))
+
+
+ALL: list[Situation] = [
+    an_outage_logs_nobody_out,
+    an_outage_holds_up_no_page,
+    a_lost_change_fails_its_page,
+    a_lost_logout_fails_its_page,
+]
