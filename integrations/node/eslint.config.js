@@ -1,0 +1,13 @@
+"use strict";
+
+const js = require("@eslint/js");
+const globals = require("globals");
+
+module.exports = [
+  js.configs.recommended,
+  {
+    languageOptions: { globals: globals.node },
+    rules: { eqeqeq: "error", "prefer-const": "error" },
+  },
+  { files: ["**/*.js"], languageOptions: { sourceType: "commonjs" } },
+];
