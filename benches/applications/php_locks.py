@@ -8,25 +8,23 @@ import argparse
 import concurrent.futures
 import contextlib
 import functools
-import os
 import pathlib
 import random
 import shutil
 import signal
-import statistics
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 
 from browser import Browser
-from cluster import HOST, Process, free_ports
-from deployment import FORWARDER, Deployment
-from servers import Server, Site, last_release, launch
+from cluster import HOST, Process
+from deployment import Deployment
+from servers import Server, Site, last_release
 from shopper import Shopper, same
+from turns import ROUND_COUNT, distant, show, take_turns
 
 PAGE = pathlib.Path(__file__).with_name("page.php")
-ROUND_COUNT = 3
 TAB_COUNT = 30
 TAB_WORK_US = 10_000
 
@@ -83,40 +81,10 @@ def view(user: Browser, server: Server, query: str) -> tuple[int, float]:
     return int(count), int(spent_us) / 1e6
 
 
-def take_turns(
-    servers: dict[str, Server], turn_count: int, measure: Callable[[Server], float]
-) -> dict[str, list[float]]:
-    """Returns each server's median in each round."""
-    medians: dict[str, list[float]] = {name: [] for name in servers}
-    for _ in range(ROUND_COUNT):
-        samples: dict[str, list[float]] = {name: [] for name in servers}
-        for _ in range(turn_count):
-            for name in random.sample(list(servers), len(servers)):
-                samples[name].append(measure(servers[name]))
-        for name, values in samples.items():
-            medians[name].append(statistics.median(values))
-    return medians
-
-
-def show(title: str, medians: dict[str, list[float]], units: list[float]) -> None:
-    print(title)
-    for name, values in medians.items():
-        ratios = sorted(value / unit for value, unit in zip(values, units, strict=True))
-        spread = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
-        print(f"  {name:14} {spread:24} {statistics.median(values) * 1e3:8.1f} ms")
-
-
 def pages(round_trip_s: float, turn_count: int) -> None:
     """Pages that read or write, beside php-memcached on one memcached at the same distance."""
     with started(functools.partial(Deployment, round_trip_s=round_trip_s)) as site:
-        port = free_ports(1)[0]
-        argv = [sys.executable, FORWARDER, port, site.memcached(), round_trip_s]
-        link = Process("link", argv, site.directory)
-        site.running.callback(link.kill)
-        launch(link, port)
-        for each in [link, *site.nodes.links]:
-            # Otherwise a busy machine would lengthen the delay. This needs root.
-            os.sched_setscheduler(each.child.pid, os.SCHED_FIFO, os.sched_param(50))
+        port = distant(site, site.memcached(), round_trip_s)
         servers = handlers(site) | {"php-memcached": serve(site, "memcached", port)}
         users = {server: Browser() for server in servers.values()}
 

@@ -3,6 +3,7 @@
 #
 # usage: run.sh install NAME
 #        run.sh serve NAME PORT STORE [CONNECTIONS]     in an empty directory
+#        run.sh packages [STACK...]                     as root, see packages.py
 #
 # NAME is ioredis, lettuce, manager (Tomcat), handler (PHP) or extension (php-memcached).
 #
@@ -36,6 +37,10 @@ serve_php() {
 }
 
 case "${1-} ${2-}" in
+    'packages '*)
+        export PYTHONPATH="$root/tests/libraries:$root/tests/shared:$root/tests/stores:$root/tests/stores/slow"
+        exec python3 -uB "$here/packages.py" "${@:2}"
+        ;;
     'install ioredis') cached "$installed/node" install_node "$here/package-lock.json" ;;
     'install lettuce' | 'install manager')
         cached "$installed/java" install_java "$here"/{pom.xml,Pages.java} \

@@ -18,14 +18,14 @@ class Php(Stack):
     round_trips = 2
 
     def __init__(self, name: str, limits: Mapping[str, Outcome]) -> None:
-        self.name, self.limits = name, limits
+        self.name, self.framework, self.limits = name, name.removeprefix("plain-"), limits
 
     def install(self) -> None:
         """The first server builds and installs the handler."""
 
     def processes(self, setup: Setup) -> list[Process]:
-        script, home = f"{self.name}.php", setup.home
-        server = servers.Server(self.name, setup.store, home, script, WORKER_COUNT, setup.http_port)
+        script, home = f"{self.framework}.php", setup.home
+        server = servers.Server(self.framework, setup.store, home, script, WORKER_COUNT, setup.http_port)
         options = f"?password_file={setup.password_file}" if setup.password_file else ""
         servers.Site(home.parent).configure(server, setup.address + options, setup.store_port)
         if setup.lifetime_s:
@@ -33,12 +33,12 @@ class Php(Stack):
                 "php": ("php.ini", "maxlifetime = 7200", f"maxlifetime = {setup.lifetime_s}"),
                 "symfony": ("b.yaml", "maxlifetime: 7200", f"maxlifetime: {setup.lifetime_s}"),
                 "laravel": (".env", "LIFETIME=120", f"LIFETIME={setup.lifetime_s / 60}"),
-            }[self.name]
+            }[self.framework]
             (home / name).write_text((home / name).read_text().replace(old, new))
         return [server.php, server.nginx]
 
     def key(self, cookie: str) -> str:
-        return servers.PREFIXES[self.name] + urllib.parse.unquote(cookie)
+        return servers.PREFIXES[self.framework] + urllib.parse.unquote(cookie)
 
     def is_waiting(self, setup: Setup, cookie: str, commands: Sequence[str]) -> bool:
         return servers.is_waiting(setup.home, cookie, commands)
@@ -57,7 +57,7 @@ WITHOUT_A_LOCK = dict.fromkeys(
     Outcome.WRONG,
 )
 STACKS: list[Stack] = [
-    Php("php", WITH_A_LOCK),
+    Php("plain-php", WITH_A_LOCK),
     Php("symfony", WITH_A_LOCK),
     Php("laravel", WITHOUT_A_LOCK),
 ]

@@ -5,7 +5,7 @@ Each situation gets a logged-in user of the first server, and the other server, 
 
 import concurrent.futures
 import contextlib
-import itertools
+import random
 import socket
 import threading
 import time
@@ -20,6 +20,8 @@ from web import Server
 
 User = Shopper[Server]
 Situation = Callable[[User, Server], Outcome]
+# Without a pause, a polling tab would keep a lock from all others.
+POLL_S = 0.01
 RACE_COUNT = 10 if IS_QUICK else 200
 
 
@@ -130,8 +132,8 @@ def a_logout_beside_a_slow_change(user: User, other: Server) -> Outcome:
 
 def a_logout_beside_two_polling_tabs(user: User, other: Server) -> Outcome:
     def poll(tab: User, server: Server, steps: str, pages: list[Page], stop: threading.Event) -> None:
-        for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
-            pages.append(tab.page(steps.format(number), server))
+        while not stop.wait(random.uniform(0, POLL_S)):
+            pages.append(tab.page(steps.format(len(pages)), server))
 
     def trial() -> Outcome:
         member, stop = Shopper(user.server), threading.Event()

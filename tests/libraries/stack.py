@@ -113,7 +113,7 @@ class Stack(abc.ABC):
 
     def is_waiting(self, setup: Setup, cookie: str, commands: Sequence[str]) -> bool:
         """Whether a page waits for a lock. `commands` are those that our library has sent since."""
-        return sum(bool(re.match(r"ms \S*lock", command)) for command in commands) > 1
+        return sum(bool(re.match(r"m[gs] \S*lock", command)) for command in commands) > 1
 
 
 def blocks(page: str) -> dict[str, str]:

@@ -68,6 +68,7 @@ class Table:
 
     def play_outages(self, selected: Sequence[outages.Situation]) -> None:
         shared = {store: pair for store, pair in self.pairs.items() if pair[0] is not pair[1]}
+        self.rows.update({situation.__name__: {} for situation in selected})
         kinds = [self.site.without_agents, self.site.without_quorum]
         for outage in kinds[: 1 if IS_QUICK else None]:
             plays = [

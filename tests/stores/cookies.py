@@ -1,16 +1,11 @@
 """Turns a cookie into its key, as "Find a session" on the page of each store says."""
 
 import base64
-import hashlib
 import urllib.parse
 from collections.abc import Callable
 
 import cluster
 import stores
-
-
-def digest(cookie: str) -> str:
-    return hashlib.sha256(cookie.encode()).hexdigest()
 
 
 def unsigned(cookie: str) -> str:
@@ -23,15 +18,9 @@ def from_base64(cookie: str) -> str:
 
 # The prefix of each store's keys, and the function from its cookie to the rest.
 RECIPES: dict[str, tuple[str, Callable[[str], str]]] = {
-    "django": (":1:django.contrib.sessions.cache", str),
-    "django-redis": (":1:django.contrib.sessions.cache", str),
-    "express": ("sess:", unsigned),
     "express-redis": ("sess:", unsigned),
-    "flask": ("session:", str),
-    "flask-redis": ("session:", str),
     "php": ("memc.sess.key.", urllib.parse.unquote),
     "php-redis": ("PHPREDIS_SESSION:", urllib.parse.unquote),
-    "rails-redis": ("_session_id:2::", digest),
     "spring": ("sess:", from_base64),
     "spring-redis": ("spring:session:sessions:", from_base64),
     "symfony": ("sf2s", urllib.parse.unquote),

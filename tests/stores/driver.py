@@ -136,7 +136,7 @@ class Scenario(scenario.Scenario):
                     if fault := user.click():
                         raise RuntimeError(f"a second page failed: {fault}")
                 self.protection = protection.check(self.backend, len(self.guests + self.users))
-                if self.store.name in cookies.RECIPES:
+                if self.store.name in cookies.RECIPES and self.store.page not in stores.PASTED_PAGES:
                     cookie = self.users[0].session()
                     self.found_key = cookies.check(self.backend, self.store, cookie)
             self.broken = {claim: play(self.user()) for claim, play in self.promises.items()}
@@ -357,6 +357,7 @@ def main():
                         help="a setting of a load-balanced application, see README.md")
     parser.add_argument("--root", help="a system whose PHP and Ruby are used, see run.sh")
     parser.add_argument("--front", choices=FRONTS, help="what the application talks to")
+    parser.add_argument("--pasted", action="store_true", help="only the code of pasted.md")
     only = parser.add_mutually_exclusive_group()
     only.add_argument("--day", action="store_true", help="only a user's day, without deaths")
     only.add_argument("--restarts", action="store_true", help="only planned restarts of the agent")
@@ -365,6 +366,8 @@ def main():
     arguments = parser.parse_args()
     report = cluster.Report()
     usual = [name for name, store in known.items() if store.in_quick or not QUICK]
+    if arguments.pasted:
+        usual = [name for name, store in known.items() if store.page in stores.PASTED_PAGES]
     for name in arguments.variant or usual:
         front = arguments.front or known[name].front
         if arguments.restarts and (arguments.kind, front) != ("raftcached", "agent"):

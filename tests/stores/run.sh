@@ -2,6 +2,7 @@
 # Every session store of docs/sessions/ with the code of its page, real kill -9.
 # Usage: run.sh [--debian SUITE] [--control] [--variant NAME]..., see driver.py --help.
 #        run.sh tomcats|overlaps [--variant NAME]..., see these programs in slow/.
+#        run.sh --pasted [OPTION]..., only the code of pasted.md.
 #        run.sh logouts, as root, see logouts/main.py.
 # With --debian, the applications in PHP and Ruby run as that release of Debian has them.
 #
@@ -98,8 +99,12 @@ if [ "${1-}" = logouts ]; then
         python3 -B "$here/logouts/main.py" "$installed"
 fi
 
-if [ "${1-}" = overlaps ]; then
+if [ "${1-}" = --pasted ]; then
     cached_python_and_node
+    exec python3 "$here/driver.py" --installed "$installed" "$@"
+fi
+
+if [ "${1-}" = overlaps ]; then
     cached_spring
     install_php_applications
     run_slow "$@"

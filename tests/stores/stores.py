@@ -15,6 +15,9 @@ from promises import FINAL_LOGOUT, LOCKS, REPORTS_LOSS
 
 APPS = pathlib.Path(__file__).resolve().parent / "apps"
 PAGES = cluster.ROOT / "docs" / "sessions"
+PASTED = pages.blocks(APPS.with_name("pasted.md"))
+# The pages whose code has given way to a package, which tests/libraries tests.
+PASTED_PAGES = {name.partition("/")[0] for name in PASTED}
 # The ports that every page gives to the application, for memcached and for Redis clients.
 PORTS_ON_PAGES = re.compile("11211|6379")
 # The additions that the pages name for stores without a default key prefix, as a pattern and its
@@ -114,6 +117,8 @@ def block(page, name, place):
     """One code block of a page, adapted to this application."""
     if place.blocks is not None:
         return adapt(place.blocks.get(f"{page}/{name}", ""), page, place)
+    if page in PASTED_PAGES:
+        return adapt(PASTED[f"{page}/{name}"], page, place)
     return adapt(pages.block(PAGES / f"{page}.md", name), page, place)
 
 

@@ -38,6 +38,8 @@ pub(super) fn selected(options: &Options, durability: Durability) -> Vec<Case> {
         add(page.name, vec![Load::new(page.name, own(page), None)]);
     }
     if durability != Durability::Os {
+        let title = "Our packages, unchanged session";
+        add("packages", vec![Load::new(title, own(Page::PACKAGES), None)]);
         let real = |title, page, program| Load::new(title, own(page), Some(program));
         let handler = real("PHP-FPM, our handler", Page::PHP, Program::HANDLER);
         let extension = real("PHP-FPM, php-memcached", Page::PHP, Program::EXTENSION);

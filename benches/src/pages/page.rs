@@ -71,6 +71,8 @@ pub(super) struct Session {
 impl Page {
     pub(crate) const RAILS: Self = Self::new("Rails", &[Step::Get, Step::Work, Step::Set]);
     pub(crate) const EXPRESS: Self = Self::redis("Express", Self::RAILS.steps);
+    /// An unchanged session in one of our packages for Node, Python and Ruby.
+    pub(super) const PACKAGES: Self = Self::new("packages", &[Step::Get]);
     pub(crate) const PHP: Self =
         Self::reconnecting("PHP", &[Step::Lock, Step::Get, Step::Work, Step::Set, Step::Unlock]);
     pub(crate) const SPRING: Self = Self::redis(

@@ -1,4 +1,4 @@
-"""Three diskless nodes, an agent, the manual's PHP and Express applications, and a Prometheus."""
+"""Three diskless nodes, an agent, applications in PHP and Express, and a Prometheus."""
 
 import contextlib
 import json

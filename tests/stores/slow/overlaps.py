@@ -23,8 +23,9 @@ from browser import Browser, SlowPage, count, wait_serving
 DEFAULTS = pages.blocks(pathlib.Path(__file__).with_name("defaults.md"))
 # Both runs turn PHP's warnings into errors, because PHP reports a failed lock in no other way.
 DEFAULTS["php/redis-guard"] = pages.block(stores.PAGES / "php.md", "redis-guard")
-# tomcats.py covers Tomcat, and OpenStack's tokens never change.
-STORES = {s.name: s for s in stores.STORES if s.page not in (None, "tomcat", "openstack")}
+# tomcats.py covers Tomcat, tests/libraries our packages, and OpenStack's tokens never change.
+OTHERS = {None, "tomcat", "openstack", *stores.PASTED_PAGES}
+STORES = {store.name: store for store in stores.STORES if store.page not in OTHERS}
 # Spring has no memcached store, so our class must match its Redis store.
 BASELINES = {"spring": "spring-redis"}
 # The slow page ends after the second request, or after this time if that waits for a lock.

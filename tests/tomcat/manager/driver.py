@@ -33,7 +33,7 @@ import situations
 import speed
 import spring_boot
 from deployment import Deployment
-from sites import Site, block, with_options
+from sites import REDISSON_IN_MEMORY, Site, block, with_options
 
 MAJORS = (9, 10, 11)
 
@@ -62,16 +62,15 @@ def start_contract(site: Site) -> None:
 def every_situation_holds_with_affinity(site: Site) -> None:
     site.b = site.a
     try:
-        for situation in situations.WITHOUT_FAULTS:
+        for situation in situations.ALL:
             situation(site)
     finally:
         site.b = site.tomcats[1]
 
 
-OURS = [rivals.observed(case) if case in situations.LIMITS else case for case in situations.ALL]
 TESTS = {
     "contract": Suite(
-        start_contract, [*OURS, every_situation_holds_with_affinity, *responses.ALL, *contract.ALL]
+        start_contract, [*situations.ALL, every_situation_holds_with_affinity, *responses.ALL, *contract.ALL],
     ),
     "faults": Suite(faults.start, faults.ALL, nodes=Deployment),
     "examples": Suite(applications.start_examples, applications.EXAMPLES),
@@ -91,7 +90,7 @@ SUITES = TESTS | {
         functools.partial(rivals.start_redisson, ""), rivals.ALL, "redisson", [9, 10]
     ),
     "redisson-memory": Suite(
-        functools.partial(rivals.start_redisson, rivals.REDISSON_IN_MEMORY),
+        functools.partial(rivals.start_redisson, REDISSON_IN_MEMORY),
         rivals.ALL,
         "redisson",
         [9, 10],

@@ -6,9 +6,7 @@ from collections.abc import Callable
 
 import cluster
 import situations
-from sites import START_S, Site
-
-REDISSON_IN_MEMORY = 'readMode="MEMORY" updateMode="AFTER_REQUEST" broadcastSessionEvents="true"'
+from sites import START_S, Site, redisson
 
 
 def deploy_other(site: Site) -> None:
@@ -35,13 +33,7 @@ def start_redisson(options: str, site: Site) -> None:
     site.stores = [cluster.Process("redis", [*redis, "--appendonly", "yes"], site.directory)]
     site.stores[0].start()
     cluster.wait_until("Redis listens", lambda: cluster.listens(port), START_S)
-    settings = site.directory / "redisson.yaml"
-    settings.write_text(f'singleServerConfig:\n  address: "redis://{cluster.HOST}:{port}"\n')
-    site.run(
-        f'<Manager className="org.redisson.tomcat.RedissonSessionManager" configPath="{settings}"'
-        f" {options}/>",
-        "redisson",
-    )
+    site.run(redisson(site.directory, port, options), "redisson")
 
 
 def observed(situation: Callable[[Site], None]) -> Callable[[Site], str]:

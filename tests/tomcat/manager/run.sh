@@ -2,6 +2,7 @@
 # Tests the session manager of integrations/tomcat on real Tomcats.
 #
 # usage: run.sh unit                   its unit tests, fuzzing and lints
+#        run.sh install NAME MAJOR     only installs the jar, and tomcat, msm or redisson
 #        run.sh [OPTION]... [SUITE]...  see driver.py --help
 #
 # RAFTCACHED_TOMCAT_JAR names the jar of a release. Otherwise, it is built as for a release.
@@ -86,10 +87,13 @@ if [ -z "${RAFTCACHED_TOMCAT_JAR-}" ]; then
     cached "$installed/jar" build "$root/Cargo.toml" "$library"/{pom.xml,src/main/java/*/*/*.java}
     export RAFTCACHED_TOMCAT_JAR="$installed/jar/$jar"
 fi
-export TOMCATS="$installed"
 export PYTHONPATH="$root/tests/shared:$root/tests/stores:$root/tests/stores/slow"
 [[ " $* " != *" --help "* ]] || exec python3 -B "$here/driver.py" --help
-needs=$(python3 -B "$here/driver.py" --needs "$@")
+if [ "${1-}" = install ]; then
+    needs="$2 $3"
+else
+    needs=$(python3 -B "$here/driver.py" --needs "$@")
+fi
 while read -r name major; do
     case $name in
         spring)
@@ -105,4 +109,4 @@ while read -r name major; do
     esac
     cached "$installed/$name$major" "install_$name" "${files[@]}"
 done <<< "$needs"
-exec python3 -B "$here/driver.py" "$@"
+[ "${1-}" = install ] || exec python3 -B "$here/driver.py" "$@"

@@ -17,8 +17,10 @@ from text_proxy import LENGTH_WORDS, TextProxy
 
 LENGTH_WORDS["xs"] = LENGTH_WORDS["ms"]
 SHOP = pathlib.Path(__file__).with_name("shop")
-INSTALLED = pathlib.Path(os.environ["TOMCATS"])
-JAR = pathlib.Path(os.environ["RAFTCACHED_TOMCAT_JAR"])
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", cluster.ROOT / "target")).resolve()
+INSTALLED = TARGET / "tomcat-manager"
+JARS = pathlib.Path(os.environ.get("RAFTCACHED_TOMCAT_JAR", INSTALLED / "jar/any.jar")).parent
+REDISSON_IN_MEMORY = 'readMode="MEMORY" updateMode="AFTER_REQUEST" broadcastSessionEvents="true"'
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]
 START_S = 240
 PASSWORD = "for-tests"
@@ -43,36 +45,39 @@ def expect(found: object, wanted: object) -> None:
     assert found == wanted, f"{found!r:.300} instead of {wanted!r:.300}"
 
 
-class Tomcat:
-    def __init__(self, site: "Site", name: str) -> None:
-        self.site, self.base = site, site.directory / name
-        self.port, self.ajp_port = cluster.free_ports(2)
-        self.agent, self.agent_port = site.cluster.agent(site.directory, f"{name}-agent")
-        self.proxy = TextProxy(self.agent_port)
-        self.address = f"localhost:{self.agent_port}"
-        self.process = cluster.Process(name, [], site.directory)
-        shutil.copytree(site.home / "conf", self.base / "conf")
-        (self.base / "conf/tomcat-users.xml").write_text(
-            f'<tomcat-users><user username="ada" password="{PASSWORD}" roles="member,tomcat"/>'
-            "</tomcat-users>"
-        )
-        self.install(JAR.parent)
-        self.deploy("webapps/ROOT")
+def redisson(directory: pathlib.Path, port: int, options: str) -> str:
+    """The manager of Redisson, whose settings are written to a directory."""
+    settings = directory / "redisson.yaml"
+    settings.write_text(f'singleServerConfig:\n  address: "redis://{cluster.HOST}:{port}"\n')
+    name = "org.redisson.tomcat.RedissonSessionManager"
+    return f'<Manager className="{name}" configPath="{settings}" {options}/>'
+
+
+def compile_servlet(source: pathlib.Path, major: int, application: pathlib.Path) -> None:
+    """Also copies the `web.xml` beside the source."""
+    copy = application.parent / source.name
+    package = "javax.servlet" if major == 9 else "jakarta.servlet"
+    copy.write_text(source.read_text().replace("javax.servlet", package))
+    api = INSTALLED / f"tomcat{major}/lib/servlet-api.jar"
+    javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-cp", str(api)]
+    subprocess.run([*javac, "-d", application / "WEB-INF/classes", copy], check=True)
+    shutil.copy(source.with_name("web.xml"), application / "WEB-INF")
+
+
+class Base:
+    """The files and the process of one Tomcat, whose store is at `address`."""
+
+    def __init__(self, base: pathlib.Path, major: int, port: int, address: str) -> None:
+        self.base, self.major, self.address = base, major, address
+        self.port, self.ajp_port = port, cluster.free_ports(1)[0]
+        self.process = cluster.Process(base.name, [], base.parent)
+        shutil.copytree(INSTALLED / f"tomcat{major}/conf", base / "conf")
+        self.install(JARS)
 
     def install(self, folder: pathlib.Path) -> None:
         environment = os.environ | {"CATALINA_BASE": str(self.base)}
         install = ["sh", "-ec", block("manager-install")]
         subprocess.run(install, cwd=folder, env=environment, check=True)
-
-    def use_last_release(self) -> None:
-        shutil.rmtree(self.base / "lib")
-        self.install(INSTALLED / f"release{self.site.major}")
-
-    def deploy(self, path: str) -> None:
-        shutil.copytree(self.site.directory / "shop", self.base / path)
-
-    def use_proxy(self) -> None:
-        self.address = f"localhost:{self.proxy.port}"
 
     def configure(self, context: str, home: str, valves: str = "", has_route: bool = False) -> None:
         context = context.replace("127.0.0.1:11211", self.address)
@@ -84,7 +89,7 @@ class Tomcat:
         if has_route:
             server = server.replace("<Engine", f'<Engine jvmRoute="{self.base.name}"')
         (self.base / "conf/server.xml").write_text(server)
-        path = INSTALLED / f"{home}{self.site.major}"
+        path = INSTALLED / f"{home}{self.major}"
         self.process.argv = [
             *JAVA,
             *("-cp", f"{path}/bin/bootstrap.jar:{path}/bin/tomcat-juli.jar"),
@@ -92,6 +97,30 @@ class Tomcat:
             *(f"-Dhttp={self.port}", f"-Dajp={self.ajp_port}", "-Dmsm.maxReconnectDelay=1"),
             "org.apache.catalina.startup.Bootstrap",
         ]
+
+
+class Tomcat(Base):
+    def __init__(self, site: "Site", name: str) -> None:
+        self.site = site
+        self.agent, self.agent_port = site.cluster.agent(site.directory, f"{name}-agent")
+        self.proxy = TextProxy(self.agent_port)
+        address = f"localhost:{self.agent_port}"
+        super().__init__(site.directory / name, site.major, cluster.free_ports(1)[0], address)
+        (self.base / "conf/tomcat-users.xml").write_text(
+            f'<tomcat-users><user username="ada" password="{PASSWORD}" roles="member,tomcat"/>'
+            "</tomcat-users>"
+        )
+        self.deploy("webapps/ROOT")
+
+    def use_last_release(self) -> None:
+        shutil.rmtree(self.base / "lib")
+        self.install(INSTALLED / f"release{self.site.major}")
+
+    def deploy(self, path: str) -> None:
+        shutil.copytree(self.site.directory / "shop", self.base / path)
+
+    def use_proxy(self) -> None:
+        self.address = f"localhost:{self.proxy.port}"
 
     def wait_serving(self, path: str = "/do/say:up") -> None:
         def serves() -> bool:
@@ -133,12 +162,8 @@ class Site:
         self.stores = [tomcat.agent for tomcat in self.tomcats]
 
     def compile_shop(self) -> None:
-        shop, source = self.directory / "shop", self.directory / "Shop.java"
-        package = "javax.servlet" if self.major == 9 else "jakarta.servlet"
-        source.write_text((SHOP / "Shop.java").read_text().replace("javax.servlet", package))
-        javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-cp", f"{self.home}/lib/servlet-api.jar"]
-        subprocess.run([*javac, "-d", shop / "WEB-INF/classes", source], check=True)
-        shutil.copy(SHOP / "web.xml", shop / "WEB-INF")
+        shop = self.directory / "shop"
+        compile_servlet(SHOP / "Shop.java", self.major, shop)
         for name in ("style.css", "private.css"):
             (shop / name).write_text(STYLE)
 
