@@ -81,7 +81,9 @@ class PageStore extends ExpressStore {
   /** A cookie that the store has not just confirmed could replace that of another page's login. */
   get maySendCookie() {
     const own = this.#own;
-    return own !== undefined && own.isWritten && !own.hasEnded && !this.#predecessor;
+    // After a failed rotation, the browser keeps the old ID only if that ID is sure to work.
+    const keepsOldId = this.#predecessor !== undefined && !this.#predecessor.mayBeDeleted;
+    return own !== undefined && own.isWritten && !own.hasEnded && !keepsOldId;
   }
 
   /** @type {ExpressStore["get"]} */

@@ -14,6 +14,13 @@ const STORED = "__raftcached";
 
 /** The store of @fastify/session. */
 class FastifyStore {
+  /**
+   * The new session of each rotation that has failed with this error.
+   *
+   * @type {WeakMap<Error, Data>}
+   */
+  failedRotations = new WeakMap();
+
   #client;
   #isRolling;
   /** @type {WeakSet<object>} */
@@ -49,7 +56,10 @@ class FastifyStore {
       // `regenerate` passes a new object, which has not been read.
       if (stored.content === undefined) await stored.load();
       stored.hasEnded ||= !stored.content || (stored.content.generation ?? id) !== generation;
-      await this.#save(stored, session);
+      await this.#save(stored, session).catch((error) => {
+        if (session.sessionId !== generation) this.failedRotations.set(error, session);
+        throw error;
+      });
       if (stored.hasEnded) {
         throw Object.assign(new Error("the session has ended meanwhile"), { code: "ENOENT" });
       }

@@ -13,16 +13,32 @@ async function session(fastify, allOptions) {
   const [settings, options] = parseOptions(allOptions);
   const store = new FastifyStore(new Client(settings), options.rolling !== false);
   await fastify.register(fastifySession, { ...options, store });
+  const name = options.cookieName || "sessionId";
+  // A rotation replaces the item in one write. If that write fails, its outcome may be unknown, so
+  // the browser keeps the old cookie and gets the new one under this name. One of them is valid.
+  const spareName = `${name}.next`;
 
+  fastify.addHook("onRequest", (request, reply, done) => {
+    const spare = request.cookies?.[spareName];
+    if (!spare || !request.session.sessionId) return done();
+    const end = (/** @type {Error | undefined} */ error) => {
+      const { path, domain, secure } = request.session.cookie;
+      if (!error) reply.clearCookie(spareName, { path, domain, secure });
+      done(error);
+    };
+    if (storedOf(request.session)) end(undefined);
+    else fastify.decryptSession(spare, request, end);
+  });
   fastify.addHook("onError", (request, reply, error, done) => {
-    if (error instanceof StoreError) {
-      if (request.session) store.abandon(request.session);
-      reply.code(error.statusCode).removeHeader("location").removeHeader("set-cookie");
-    }
+    if (!(error instanceof StoreError)) return done();
+    if (request.session) store.abandon(request.session);
+    reply.code(error.statusCode).removeHeader("location").removeHeader("set-cookie");
+    const rotated = store.failedRotations.get(error);
+    if (rotated) reply.setCookie(spareName, rotated.encryptedSessionId, rotated.cookie.toJSON());
     done();
   });
   fastify.addHook("onSend", (request, reply, _payload, done) => {
-    withdrawCookie(request, reply, options.cookieName || "sessionId");
+    withdrawCookie(request, reply, name);
     done();
   });
 }

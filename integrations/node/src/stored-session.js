@@ -37,6 +37,8 @@ class StoredSession {
   hasEnded = false;
   /** Whether this page has stored the session, and so knows that its cookie is current. */
   isWritten = false;
+  /** Whether this page has sent a deletion that the store has not clearly refused. */
+  mayBeDeleted = false;
   /**
    * The content that this page last read or saved, unless it has deleted the session.
    *
@@ -97,9 +99,11 @@ class StoredSession {
   /** Returns whether the item was there. */
   delete() {
     return this.#inTurn("deleted", async () => {
-      const reply = KEY.test(this.key) ? await this.#client.run(`md ${this.key}`) : undefined;
-      const wasThere =
-        reply !== undefined && (expect(reply, "HD", "NF") === "HD" || reply.isRepeated);
+      if (!KEY.test(this.key)) return false;
+      this.mayBeDeleted = true;
+      const reply = await this.#client.run(`md ${this.key}`);
+      this.mayBeDeleted = reply.code !== "SERVER_ERROR" || reply.isRepeated;
+      const wasThere = expect(reply, "HD", "NF") === "HD" || reply.isRepeated;
       this.hasEnded = true;
       this.content = undefined;
       return wasThere;

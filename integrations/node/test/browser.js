@@ -1,8 +1,9 @@
 "use strict";
 
-/** Requests pages, and keeps one cookie. */
+/** Requests pages, and keeps their cookies. */
 class Browser {
-  cookie = "";
+  /** @type {Record<string, string>} */
+  cookies = {};
 
   /** @param {import("node:http").Server} server */
   constructor(server) {
@@ -10,11 +11,21 @@ class Browser {
     this.origin = `http://127.0.0.1:${port}`;
   }
 
+  get cookie() {
+    return Object.entries(this.cookies)
+      .map((pair) => pair.join("="))
+      .join("; ");
+  }
+
   /** @param {string} path */
   async open(path) {
     const headers = { cookie: this.cookie };
     const response = await fetch(this.origin + path, { headers, redirect: "manual" });
-    this.cookie = response.headers.get("set-cookie")?.split(";")[0] ?? this.cookie;
+    for (const line of response.headers.getSetCookie()) {
+      const [name, value] = line.split(/[=;]/);
+      if (value) this.cookies[name] = value;
+      else delete this.cookies[name];
+    }
     return response;
   }
 

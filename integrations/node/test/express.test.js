@@ -191,6 +191,14 @@ test("a failed read, login or logout keeps the session", async (t) => {
   }
 });
 
+test("a rotation whose deletion has an unknown outcome is no logout", async (t) => {
+  const { store, browser } = await shop(t, () => {});
+  store.refuse(/^md/);
+  store.once(/^md sess:/, (_, run) => void run());
+  assert.match(await browser.get("/login"), ERROR_PAGE);
+  assert.equal(await browser.get("/who"), "200 ann");
+});
+
 test("a page that handles a failed save keeps its own response", async (t) => {
   const { store, browser } = await shop(t, (request, response) => {
     request.session.changed = true;

@@ -79,10 +79,30 @@ test("a failure gives the error page, and keeps the session", async (t) => {
 
 test("the old cookie ends with a rotation, and does not delete the new one", async (t) => {
   const { browser } = await shop(t, async () => {});
-  const { cookie } = browser;
+  const {
+    cookie,
+    cookies: { sessionId },
+  } = browser;
   await browser.get("/login");
-  browser.cookie = cookie;
+  browser.cookies = { sessionId };
   assert.deepEqual([await browser.get("/who"), browser.cookie], ["200 guest", cookie]);
+});
+
+test("a rotation with an unknown outcome is no logout", async (t) => {
+  const { store, browser } = await shop(t, (request) => request.session.regenerate(["user"]));
+  for (const isApplied of [true, false]) {
+    store.refuse(/^cas/);
+    store.once(/^cas/, (_, run) => void (isApplied && run()));
+    assert.match(await browser.get("/page"), /^500 sorry/);
+    store.refuse(/^mg/);
+    assert.match(await browser.get("/who"), /^503 sorry/);
+    store.refuse(/^$/);
+    assert.deepEqual(
+      [await browser.get("/who"), await browser.get("/who")],
+      ["200 ann", "200 ann"],
+    );
+    assert.deepEqual(Object.keys(browser.cookies), ["sessionId"]);
+  }
 });
 
 test("the application can delete the cookie", async (t) => {
@@ -91,7 +111,7 @@ test("the application can delete the cookie", async (t) => {
     return reply.clearCookie("sessionId").send();
   });
   await browser.get("/page");
-  assert.equal(browser.cookie, "sessionId=");
+  assert.equal(browser.cookie, "");
 });
 
 for (const slow of ["read", "change", "rotate"]) {
