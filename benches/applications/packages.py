@@ -42,7 +42,9 @@ def session_time(user: Shopper[Server], steps: str) -> float:
 
 
 def measure(site: Site, stack: Stack, redis_port: int) -> None:
-    stock = next(name for name, port in stack.stock.items() if port in (Port.REDIS, Port.REAL_REDIS))
+    stock = next(
+        name for name, port in stack.stock.items() if port in (Port.REDIS, Port.REAL_REDIS)
+    )
     servers = {"our package": site.server(stack), stock: site.server(stack, stock, port=redis_port)}
     users = {name: Shopper(it, f"login:ann,fill:{SESSION_LEN}") for name, it in servers.items()}
     for user in [*users.values()] * WARM_UP_COUNT:

@@ -24,6 +24,7 @@ def distant(site: Testbed, store_port: int, round_trip_s: float) -> int:
     launch(link, port)
     for each in [link, *site.nodes.links]:
         # Otherwise a busy machine would lengthen the delay. This needs root.
+        assert each.child is not None
         os.sched_setscheduler(each.child.pid, os.SCHED_FIFO, os.sched_param(50))
     return port
 

@@ -25,7 +25,9 @@ class Php(Stack):
 
     def processes(self, setup: Setup) -> list[Process]:
         script, home = f"{self.framework}.php", setup.home
-        server = servers.Server(self.framework, setup.store, home, script, WORKER_COUNT, setup.http_port)
+        server = servers.Server(
+            self.framework, setup.store, home, script, WORKER_COUNT, setup.http_port
+        )
         options = f"?password_file={setup.password_file}" if setup.password_file else ""
         servers.Site(home.parent).configure(server, setup.address + options, setup.store_port)
         if setup.lifetime_s:

@@ -84,7 +84,8 @@ def a_site_switches_and_returns(site: Site, stack: Stack) -> None:
         with site.scope():
             servers = site.server(stack, store), site.server(stack, agent=1, like=store)
             for home, away in (servers, servers[::-1]):
-                user, cart = Shopper(home), []
+                user = Shopper(home)
+                cart: list[str] = []
                 for steps in ("", "", ",rotate", ",rotate", ",fill:20000", ""):
                     cart.append(str(len(cart)))
                     now = user.do(f"add:{cart[-1]}{steps}", (home, away)[len(cart) % 2])
@@ -142,7 +143,7 @@ def each_process_is_killed_and_the_quorum_is_lost(site: Site, stacks: Sequence[S
 
 
 def of(stack: Stack) -> list[Callable[[Site, Stack], None]]:
-    promises = [
+    promises: list[Callable[[Site, Stack], None]] = [
         an_unchanged_page_reads_once_and_writes_nothing,
         a_password_works,
         a_site_switches_and_returns,

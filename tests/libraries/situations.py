@@ -118,7 +118,9 @@ def logout_beside(steps: str, user: User, other: Server) -> Outcome:
     """The slow page may fail, because its session has ended."""
     copied = user.twin()
     _, logout = overlap(user, other, steps, "logout")
-    names = {each.twin().do("", at)["user"] for each in (copied, user) for at in (user.server, other)}
+    names = {
+        each.twin().do("", at)["user"] for each in (copied, user) for at in (user.server, other)
+    }
     return judge(logout[0] != 200 or names == {None}, logout)
 
 
@@ -131,7 +133,9 @@ def a_logout_beside_a_slow_change(user: User, other: Server) -> Outcome:
 
 
 def a_logout_beside_two_polling_tabs(user: User, other: Server) -> Outcome:
-    def poll(tab: User, server: Server, steps: str, pages: list[Page], stop: threading.Event) -> None:
+    def poll(
+        tab: User, server: Server, steps: str, pages: list[Page], stop: threading.Event
+    ) -> None:
         while not stop.wait(random.uniform(0, POLL_S)):
             pages.append(tab.page(steps.format(len(pages)), server))
 

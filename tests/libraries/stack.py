@@ -17,7 +17,9 @@ from cluster import HOST, ROOT, Process
 
 IS_QUICK = bool(os.environ.get("QUICK"))
 IS_NEWEST = bool(os.environ.get("NEWEST"))
-INSTALLED = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "libraries"
+INSTALLED = (
+    pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "libraries"
+)
 OURS = "ours"
 USER, PASSWORD = "shop", "a&b+c"
 

@@ -3,6 +3,7 @@
 import pathlib
 import shutil
 import subprocess
+from collections.abc import Mapping
 
 import sites
 from cluster import ROOT, Process
@@ -25,11 +26,15 @@ class Tomcat(Stack):
     cookie = "JSESSIONID"
     # The move from MSM has steps of its own, and the suite `moving`.
     no_switch = tuple(RIVALS)
-    needs_affinity = ("a_token_used_twice",)
+    # Strings take no lock.
+    needs_affinity = ("a_token_used_twice", "a_second_factor_beside_a_change_of_user")
+    # As with Tomcat's own manager, a session has only one new ID, and that response is dropped.
+    limits: Mapping[str, Outcome] = {"a_double_click_on_the_login": Outcome.WRONG}
 
     def __init__(self, major: int) -> None:
         self.name, self.major, self.is_quick = f"tomcat{major}", major, major == 10
-        self.stock = {name: port for name, port in RIVALS.items() if major < 11 or port is not Port.REAL_REDIS}
+        # Redisson is compared on Tomcat 9 and 10.
+        self.stock = {it: RIVALS[it] for it in RIVALS if major < 11 or "redisson" not in it}
 
     def install(self) -> None:
         install("tomcat", self.major)
@@ -40,7 +45,11 @@ class Tomcat(Stack):
             return "", "tomcat", ""
         if setup.store == "msm":
             install("msm", self.major)
-            return sites.block("non-sticky") + sites.block("non-sticky-form"), "msm", sites.block("queue")
+            return (
+                sites.block("non-sticky") + sites.block("non-sticky-form"),
+                "msm",
+                sites.block("queue"),
+            )
         if setup.store != OURS:
             install("redisson", self.major)
             options = sites.REDISSON_IN_MEMORY if setup.store == "redisson-memory" else ""

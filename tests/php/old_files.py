@@ -47,5 +47,5 @@ def test_the_move_waits_for_a_page_that_locks_the_file(site: Site) -> None:
     after = site.server("php", options=f"old_files={file_of(user).parent}")
     slow = user.slow("wait,add:tea")
     tab = user.open_tab(after.port, "/")
-    wait_until("the page waits", lambda: before.is_file_awaited(user.id), TIMEOUT_S)
+    wait_until("the page waits", before.watch_lock(user.id), TIMEOUT_S)
     same((slow.finish()[0], shown(tab.result())["cart"]), (200, ["tea"]))

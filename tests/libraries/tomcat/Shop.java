@@ -87,7 +87,10 @@ public class Shop extends HttpServlet {
         }
 
         private void logIn(String user) {
-            request.changeSessionId();
+            // Nobody else can know a new ID, and MSM loses a new session whose ID changes.
+            if (!session.isNew()) {
+                request.changeSessionId();
+            }
             session.setAttribute("user", user);
         }
 

@@ -70,7 +70,8 @@ def every_situation_holds_with_affinity(site: Site) -> None:
 
 TESTS = {
     "contract": Suite(
-        start_contract, [*situations.ALL, every_situation_holds_with_affinity, *responses.ALL, *contract.ALL],
+        start_contract,
+        [*situations.ALL, every_situation_holds_with_affinity, *responses.ALL, *contract.ALL],
     ),
     "faults": Suite(faults.start, faults.ALL, nodes=Deployment),
     "examples": Suite(applications.start_examples, applications.EXAMPLES),
