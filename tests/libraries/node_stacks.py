@@ -16,17 +16,10 @@ APPS = pathlib.Path(__file__).with_name("node")
 PACKAGE = ROOT / "integrations/node"
 SECRET = "a secret that all servers of the tests share"
 MEMCACHED = f"['{HOST}:11211']"
-# Without a listener for errors, node-redis ends the process when it loses its connection.
-CONNECT_REDIS = f"""new (require('connect-redis').RedisStore)({{ client: (() => {{
-    const client = require('redis').createClient({{ url: 'redis://{HOST}:6379/1' }});
-    client.on('error', () => {{}}).connect();
-    return client;
-}})() }})"""
 STORES = {
-    "connect-redis": CONNECT_REDIS,
+    "connect-redis": f"require('./connect-redis.js')('{HOST}:6379')",
     "connect-memcached": f"new (require('connect-memcached')(session))({{ hosts: {MEMCACHED} }})",
     "connect-memjs": f"new (require('connect-memjs')(session))({{ servers: {MEMCACHED} }})",
-    "memory": "undefined",
 }
 # The prefixes with which the page says to switch from the stock stores.
 PREFIXES = {"connect-redis": "~db1~sess:", "connect-memcached": "", "connect-memjs": ""}
@@ -111,7 +104,7 @@ class Express(Stack):
         code = setup.adapt(self.settings(setup))
         (setup.home / "settings.js").write_text(f"module.exports = (app) => {{\n{code}}};\n")
         (setup.home / "node_modules").symlink_to(self.modules)
-        for name in (self.framework, "steps"):
+        for name in (self.framework, "connect-redis", "steps"):
             shutil.copy(APPS / f"{name}.js", setup.home)
         argv = [self.node, f"{self.framework}.js"]
         return [setup.process(argv, PORT=setup.http_port, SESSION_SECRET=SECRET)]
@@ -133,13 +126,13 @@ class Fastify(Express):
 
 ON_REDIS = {"connect-redis": Port.REDIS}
 ON_MEMCACHED = dict.fromkeys(("connect-memcached", "connect-memjs"), Port.MEMCACHED)
-# @fastify/session 11.2 refuses to start with the stores of Express.
-IN_MEMORY = {"memory": Port.NONE}
+FASTIFY = Fastify("fastify", CURRENT, ON_REDIS)
+EXPRESS = Express("express", CURRENT, ON_REDIS | ON_MEMCACHED, is_quick=True)
 STACKS = [
-    Express("express", CURRENT, ON_REDIS | ON_MEMCACHED, is_quick=True),
-    Fastify("fastify", CURRENT, IN_MEMORY, is_quick=True),
+    EXPRESS,
+    FASTIFY,
     Express("express-oldest", OLDEST, ON_REDIS),
-    Fastify("fastify-oldest", OLDEST_FASTIFY, IN_MEMORY),
+    Fastify("fastify-oldest", OLDEST_FASTIFY, ON_REDIS),
     Express("express-newest", NEWEST, ON_REDIS, options="rolling: true,"),
-    Fastify("fastify-newest", NEWEST, IN_MEMORY),
+    Fastify("fastify-newest", NEWEST, ON_REDIS),
 ]
