@@ -16,8 +16,9 @@ RAILS = "Rails.application.config.session_store"
 # The stock stores' settings, and the options with which the page says to switch from them.
 STOCK = {
     "mem_cache_store": f'{RAILS} :mem_cache_store, memcache_server: "{HOST}:11211"',
+    # The pool of Rails 7.2 does not work with connection_pool 3.
     "cache_store": f"{RAILS} :cache_store, cache: ActiveSupport::Cache::RedisCacheStore.new("
-    f'url: "redis://{HOST}:6379/1", namespace: "shop"), expire_after: 2.hours',
+    f'url: "redis://{HOST}:6379/1", namespace: "shop", pool: false), expire_after: 2.hours',
     "redis_store": f'require "redis-actionpack"\n{RAILS} :redis_store, expire_after: 2.hours, '
     f'servers: "redis://{HOST}:6379"',
     "dalli": f'require "rack/session/dalli"\nuse Rack::Session::Dalli, memcache_server: "{HOST}:11211"',
@@ -36,7 +37,7 @@ def debian(suite: str) -> list[object]:
     script = f"""
         {ROOT}/tests/run --install bubblewrap debian-archive-keyring
         debian_apt "$PWD/apt" {suite} install --download-only --no-install-recommends --yes \\
-            base-files bash coreutils dash puma redmine redmine-sqlite ruby-dalli ruby-redis
+            base-files bash coreutils dash sed puma redmine redmine-sqlite ruby-dalli ruby-redis
         for package in apt/archives/*.deb; do dpkg --extract "$package" root; done
         rm -r apt
     """

@@ -16,7 +16,8 @@ module Raftcached
         begin
           entries = yield bytes
         rescue StandardError => e
-          missing = e.message.b[%r{undefined class/module (\S+)}, 1]
+          # Rails 6.1 raises an error of its own in place of Marshal's.
+          missing = "#{e.message} #{e.cause}".b[%r{undefined class/module (\S+)}, 1]
           raise unless missing && (bytes = substitute(bytes, missing))
 
           retry
