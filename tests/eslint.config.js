@@ -13,6 +13,7 @@ const scriptsOfPage = {
 module.exports = [
   js.configs.recommended,
   { files: ["**/*.js"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
+  { files: ["**/*.mjs"], languageOptions: { globals: globals.node } },
   {
     files: ["**/*.html"],
     processor: scriptsOfPage,

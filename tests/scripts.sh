@@ -42,7 +42,10 @@ check() {
     fi
 }
 
-tracked() { git ls-files "$@" | grep -vxFf <(printf '%s\n' "${OLDER[@]}"); }
+# The packages for Node.js and Python have checks of their own, with their frameworks installed.
+tracked() {
+    git ls-files "$@" ':!integrations/node/*.js' ':!integrations/python/*.py' | grep -vxFf <(printf '%s\n' "${OLDER[@]}")
+}
 
 # over PATTERN COMMAND... runs a command with the files that match.
 over() { tracked "$1" | xargs "${@:2}"; }
@@ -55,7 +58,7 @@ is_go_formatted() {
 }
 
 mapfile -t scripts < <(tracked '*.sh' tests/run tests/quick .ci/run dist/{build,check-tag,image,notices,units} \
-    integrations/php/build)
+    'integrations/*/build' 'integrations/*/check')
 # SC2016 is off, because many scripts pass code to another shell in single quotes.
 check shellcheck --external-sources --exclude=SC2016 "${scripts[@]}"
 
@@ -66,7 +69,8 @@ for folder in $(over '*.py' dirname | sort -u); do
     # mypy checks one folder at a time, because folders have modules of the same names.
     options=()
     # Applications are named after their frameworks, which are not installed here.
-    [ "$folder" != tests/stores/apps ] || options=(--follow-imports=skip --allow-untyped-decorators)
+    [[ $folder != tests/stores/apps && $folder != tests/libraries/python ]] ||
+        options=(--follow-imports=skip --allow-untyped-decorators)
     check over ":(glob)$folder/*.py" python3 -m mypy --strict --follow-imports=silent \
         --ignore-missing-imports --cache-dir="$python/cache" --disable-error-code=misc \
         --disable-error-code=no-any-return --disable-error-code=no-untyped-call "${options[@]}"
@@ -78,7 +82,7 @@ for folder in $(over '*/go.mod' dirname); do
     [[ $folder == tests/exporter || $folder == tests/stores/apps/go ]] || check env --chdir "$folder" go vet ./...
 done
 
-mapfile -t scripts < <(tracked '*.js' '*.html')
+mapfile -t scripts < <(tracked '*.js' '*.mjs' '*.html')
 check "$node/node_modules/.bin/eslint" --config tests/eslint.config.js --max-warnings 0 "${scripts[@]}"
 check "$tools/actionlint"
 echo "$passed passed, $failed failed"

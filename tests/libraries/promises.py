@@ -1,6 +1,7 @@
 """What each of our libraries promises, without a comparison."""
 
 import json
+import re
 import socket
 import subprocess
 import time
@@ -43,6 +44,30 @@ def an_unchanged_page_reads_once_and_writes_nothing(site: Site, stack: Stack) ->
     same(ask(site, f"mg {key} c"), version)
 
 
+def a_lost_request_or_reply_is_repeated(site: Site, stack: Stack) -> None:
+    server = site.server(stack, is_watched=True)
+    user, proxy = Shopper(server), server.proxy
+    assert proxy is not None
+    key, cart = re.escape(stack.key(user.id)), []
+    for lose in (proxy.drop_reply, proxy.drop_request):
+        for verbs in ("mg", "ms|xs|cas"):
+            drop = lose(f"({verbs}) {key} ")
+            cart.append(f"{lose.__name__}.{len(cart)}")
+            user.do(f"add:{cart[-1]}")
+            same((drop.happened, user.do()["cart"]), (True, cart))
+
+
+def an_unreadable_session_is_left_alone(site: Site, stack: Stack) -> None:
+    """Its user can log in again. Plain PHP fails the first page."""
+    user = Shopper(site.server(stack))
+    key, value = stack.key(user.id), "user|s:9:"
+    same(ask(site, f"set {key} 0 0 {len(value)}\r\n{value}"), "STORED")
+    user.page()
+    user.do("login:bob")
+    same(user.do()["user"], "bob")
+    same(ask(site, f"mg {key} v"), f"VA {len(value)}\r\n{value}")
+
+
 def the_nodes_know_the_session(site: Site, stack: Stack) -> None:
     """They protect it from eviction once its user has come back, and `explain` finds it."""
 
@@ -55,7 +80,8 @@ def the_nodes_know_the_session(site: Site, stack: Stack) -> None:
         return status["sessions"]["returned"]["count"]
 
     server, before = site.server(stack), count_returned()
-    users = [Shopper(server) for _ in range(10)]
+    # A few sessions of earlier tests may expire meanwhile.
+    users = [Shopper(server) for _ in range(20)]
     for user in users:
         user.do()
     wait_until("the sessions are safe", lambda: count_returned() >= before + 10, TIMEOUT_S)
@@ -145,6 +171,8 @@ def each_process_is_killed_and_the_quorum_is_lost(site: Site, stacks: Sequence[S
 def of(stack: Stack) -> list[Callable[[Site, Stack], None]]:
     promises: list[Callable[[Site, Stack], None]] = [
         an_unchanged_page_reads_once_and_writes_nothing,
+        a_lost_request_or_reply_is_repeated,
+        an_unreadable_session_is_left_alone,
         a_password_works,
         a_site_switches_and_returns,
     ]

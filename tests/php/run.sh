@@ -79,15 +79,17 @@ install_frameworks() {
 }
 
 versions() {
-    local version status=0
+    local version status=0 table="$root/tests/libraries/run.sh"
     for version in 7.4 8.5; do
         echo "PHP $version"
         cached "$installed/$version" install_php "$here/run.sh"
         QUICK=1 PHP_CGI="$installed/$version/bin/php-cgi" play "(/php|plain|neighbours) .*${1-}" || status=1
+        [ $# -gt 0 ] || QUICK=1 PHP_CGI="$installed/$version/bin/php-cgi" "$table" plain-php || status=1
     done
     echo "Symfony and Laravel of Debian 13"
     cached "$installed/trixie" install_frameworks "$here/run.sh"
     QUICK=1 PHP_LIBRARIES="$installed/trixie/usr/share/php" play "(symfony|laravel|worker).*${1-}" || status=1
+    [ $# -gt 0 ] || QUICK=1 PHP_LIBRARIES="$installed/trixie/usr/share/php" "$table" symfony laravel || status=1
     echo "The newest Symfony and Laravel that Debian has, on a PHP without memcached"
     cached "$installed/experimental" install_frameworks "$here/run.sh"
     QUICK=1 PHP_LIBRARIES="$installed/experimental/usr/share/php" PHP_CGI="$installed/8.5/bin/php-cgi" \
