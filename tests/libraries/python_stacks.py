@@ -2,6 +2,7 @@
 
 import dataclasses
 import pathlib
+import re
 
 from cluster import HOST, ROOT, Process
 from stack import IS_NEWEST, OURS, Outcome, Port, Setup, Stack, blocks, cached
@@ -60,12 +61,15 @@ def interpreter(versions: str) -> str:
     return str(cached(package.replace("=", "-"), script) / "conda/bin/python3")
 
 
-def pip_install(name: str) -> str:
-    """The arguments of pip that install the packages of `python/NAME.txt`."""
-    pins = (APPS / f"{name}.txt").read_text().split()
-    if IS_NEWEST and name != "oldest":
-        pins = [pin.partition("==")[0] for pin in pins]
-    return f"install --quiet --disable-pip-version-check --no-compile {' '.join(pins)}"
+def pip_install(versions: str, pins: str) -> str:
+    """Returns the arguments of pip, without the versions if NEWEST asks for that."""
+    if IS_NEWEST and versions != "oldest":
+        pins = re.sub(r"==\S+", "", pins)
+    return f"install --quiet --disable-pip-version-check --no-compile {' '.join(pins.split())}"
+
+
+def pinned(versions: str) -> str:
+    return (APPS / f"{versions}.txt").read_text()
 
 
 @dataclasses.dataclass(eq=False)
@@ -84,8 +88,9 @@ class Python(Stack):
 
     def install(self) -> None:
         self.python = interpreter(self.versions)
-        script = f"{self.python} -m pip {pip_install(self.versions)} --target ."
-        self.packages = cached(f"python-{self.versions}", script + " --root-user-action ignore")
+        arguments = pip_install(self.versions, pinned(self.versions))
+        script = f"{self.python} -m pip {arguments} --target . --root-user-action ignore"
+        self.packages = cached(f"python-{self.versions}", script)
 
     def serve(self, setup: Setup, module: str, settings: str) -> list[Process]:
         (setup.home / "settings.py").write_text(setup.adapt(settings))
@@ -146,7 +151,9 @@ class Flask(Python):
         else:
             kind = setup.store.partition("-")[0]
             code.append(f"import flask_session, {client.partition('.')[0]}")
-            code.append(f"app.config.update(SESSION_TYPE={kind!r}, SESSION_{kind.upper()}={client})")
+            code.append(
+                f"app.config.update(SESSION_TYPE={kind!r}, SESSION_{kind.upper()}={client})"
+            )
             code.append("flask_session.Session(app)")
         if setup.lifetime_s:
             code.append(f"app.config['PERMANENT_SESSION_LIFETIME'] = {setup.lifetime_s}")

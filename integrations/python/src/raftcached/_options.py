@@ -16,7 +16,8 @@ def parse_address(text: object) -> Address:
     if isinstance(text, str):
         if match := re.fullmatch(r"unix://(/[^\0]+)", text):
             return match[1]
-        match = re.fullmatch(r"(?:([\w.-]+)|\[([\da-fA-F:.]+)\])(?::(\d{1,5}))?", text, re.ASCII)
+        host = r"((?:[\w-]{1,63}\.)*[\w-]{1,63}\.?)|\[([\da-fA-F:.]+)\]"
+        match = re.fullmatch(rf"(?:{host})(?::(\d{{1,5}}))?", text, re.ASCII)
         if match and 0 < (port := int(match[3] or 11211)) < 65536:
             return match[1] or match[2], port
     shown = "" if re.search("[@=]", repr(text)) else f" {text!r}"

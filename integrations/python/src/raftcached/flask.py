@@ -9,7 +9,6 @@ from typing import Any
 
 import flask.sessions
 import itsdangerous
-import msgspec
 from flask import Flask, Request, Response
 from werkzeug.exceptions import ServiceUnavailable
 
@@ -18,6 +17,7 @@ from ._client import Client
 from ._entries import Entries
 from ._errors import SessionEndedError, StoreError
 from ._lifetime import Lifetime
+from ._msgspec import MsgspecCodec
 from ._session import StoredSession, logger
 
 __all__ = ["Session", "SessionInterface", "SessionUnavailable"]
@@ -31,28 +31,6 @@ class SessionUnavailable(ServiceUnavailable, StoreError):
     """The first use of a session that could not be read raises this, which gives status 503."""
 
     description = "Your session is not available at the moment. Please try again."
-
-
-class _Codec:
-    """Reads both formats, and writes the one that it has read."""
-
-    def __init__(self, name: str) -> None:
-        if name not in ("msgpack", "json"):
-            raise ValueError(f"SESSION_SERIALIZATION_FORMAT is {name!r}: give msgpack or json")
-        self._is_json = name == "json"
-
-    def encode(self, data: dict[Any, Any]) -> bytes:
-        return msgspec.json.encode(data) if self._is_json else msgspec.msgpack.encode(data)
-
-    def decode(self, value: bytes) -> dict[Any, Any]:
-        is_json = value.startswith(b"{")
-        decode = msgspec.json.decode if is_json else msgspec.msgpack.decode
-        try:
-            data: dict[Any, Any] = decode(value, type=dict)
-        except msgspec.DecodeError as error:
-            raise ValueError(error) from error
-        self._is_json = is_json
-        return data
 
 
 class Session(Entries, flask.sessions.SessionMixin):
@@ -228,7 +206,7 @@ class SessionInterface(flask.sessions.SessionInterface):
         return prefix + sid
 
     def _stored(self, app: Flask, sid: str) -> StoredSession:
-        codec = _Codec(app.config.get("SESSION_SERIALIZATION_FORMAT", "msgpack"))
+        codec = MsgspecCodec(app.config.get("SESSION_SERIALIZATION_FORMAT", "msgpack"))
         return StoredSession(self._client, self._key(app, sid), codec)
 
 
