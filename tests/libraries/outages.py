@@ -21,17 +21,19 @@ FAILS_WITHIN_S = 10
 TAB_COUNT = 6
 
 
-def answer(tab: concurrent.futures.Future[Page]) -> Page:
+def answer(tab: concurrent.futures.Future[Page], patience_s: int = FAILS_WITHIN_S) -> Page:
     """Status 0 stands for no answer in time."""
     with contextlib.suppress(*NO_ANSWER):
-        if settle(tab.done, FAILS_WITHIN_S):
+        if settle(tab.done, patience_s):
             return tab.result()
     return 0, ""
 
 
 def an_outage_logs_nobody_out(user: User, other: Server) -> Play:
+    patience_s = other.stack.patience_s.get(other.setup.store, FAILS_WITHIN_S)
+    user.timeout_s += patience_s
     yield
-    status, _ = answer(user.open_tab(other.port, "/?do=set:size:9"))
+    status, _ = answer(user.open_tab(other.port, "/?do=set:size:9"), patience_s)
     if other.setup.store == OURS:
         same(status, other.stack.unavailable)
     yield

@@ -92,6 +92,8 @@ class Stack(abc.ABC):
     limits: Mapping[str, Outcome] = {}
     # The situations that hold only if all pages of a user reach the same server.
     needs_affinity: Sequence[str] = ()
+    # The stock stores that answer in an outage only after several timeouts, with the time to wait.
+    patience_s: Mapping[str, int] = {}
     # The round trips of a page that changes nothing.
     round_trips = 1
     # The status of a page that cannot read its session.

@@ -26,6 +26,7 @@ class Tomcat(Stack):
     cookie = "JSESSIONID"
     # The move from MSM has steps of its own, and the suite `moving`.
     no_switch = tuple(RIVALS)
+    patience_s: Mapping[str, int] = {"msm": 240}
     # Strings take no lock.
     needs_affinity = ("a_token_used_twice", "a_second_factor_beside_a_change_of_user")
     # As with Tomcat's own manager, a session has only one new ID, and that response is dropped.

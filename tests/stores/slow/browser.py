@@ -16,6 +16,8 @@ Page = tuple[int, str]
 class Browser:
     """The cookies of one user, which concurrent requests share."""
 
+    timeout_s = TIMEOUT_S
+
     def __init__(self) -> None:
         self.cookies: dict[str, str] = {}
 
@@ -34,7 +36,7 @@ class Browser:
         headers = {"Cookie": "; ".join(pairs)} if pairs else {}
         if form:
             headers["Content-Type"] = "application/x-www-form-urlencoded"
-        connection = http.client.HTTPConnection(cluster.HOST, port, timeout=TIMEOUT_S)
+        connection = http.client.HTTPConnection(cluster.HOST, port, timeout=self.timeout_s)
         with contextlib.closing(connection):
             connection.request("POST" if form else "GET", path, form, headers)
             reply = connection.getresponse()
