@@ -13,9 +13,9 @@ from stack import blocks
 from web import Site
 
 COOKIE = "_session_id"
-# Debian's links lead to the machine's own instance of Redmine.
-COPY = """
-    cp -a /usr/share/redmine/. .
+REDMINE = "/usr/share/redmine"
+# These links lead to the machine's own instance of Redmine.
+CONFIGURE = """
     rm -f Gemfile.lock instances config/database.yml
     mkdir -p instances/default/{config,log,public,tmp}
     printf '%s\\n' production: "  adapter: sqlite3" "  database: $PWD/redmine.db" "  timeout: 30000" |
@@ -48,14 +48,16 @@ class Member(Browser):
 def start_redmine(site: Site, suite: str) -> list[int]:
     """Returns the ports of two servers, which share a database and have an agent each."""
     home, page = site.home(f"redmine-{suite}"), blocks("rails")
-    prefix = [*map(str, debian(suite)), "--chdir", str(home)]
+    inside = list(map(str, debian(suite)))
+    subprocess.run([*inside, "cp", "-a", f"{REDMINE}/.", home], check=True)
+    prefix = [*inside, "--bind", str(home), REDMINE, "--chdir", REDMINE]
     env = os.environ | {"RAILS_ENV": "production", "SECRET_KEY_BASE": "x" * 64, "HOME": str(home)}
 
     def run(script: str) -> None:
         subprocess.run([*prefix, "bash", "-ec", script], env=env, check=True, stdout=subprocess.PIPE)
 
     subprocess.run([ROOT / "integrations/ruby/build", home], check=True)
-    run(COPY + page["install"])
+    run(CONFIGURE + page["install"])
     settings = page["settings"].replace(f'"{HOST}:11211"', 'ENV.fetch("AGENT", "unused")')
     (home / "config/initializers/session_store.rb").write_text(settings)
     run(PREPARE)

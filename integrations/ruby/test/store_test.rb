@@ -86,6 +86,13 @@ module StoreTests
     assert_in_delta Time.now + 7260, Time.parse(header[/expires=([^;]+)/, 1]), 5
   end
 
+  def test_a_cookie_with_max_age_is_renewed_by_pages_that_only_read
+    configure(expire_after: nil, max_age: 7200)
+    ask("touch #{key} 7100")
+    assert_match(/max-age=7260/, change({}).header)
+    assert_in_delta 7260, ask("mg #{key} t")[/\d+/].to_i, 5
+  end
+
   def test_a_session_about_to_expire_is_refreshed_before_the_page
     ask("touch #{key} 20")
     assert_operator slow({}) { ask("mg #{key} t")[/\d+/].to_i }.seen, :>, 7000

@@ -12,7 +12,7 @@ module Raftcached
     def initialize(app, options = {})
       @settings = Settings.new(options)
       @items = Items.new(@settings)
-      Lifetime.new(options[:expire_after])
+      lifetime(options) # An invalid value fails the start, and not each page.
       # Every page can print the other options, so they must not include the password.
       super(app, options.except(*Settings::NAMES))
       @visit_header = "raftcached.visit.#{key}"
@@ -47,11 +47,11 @@ module Raftcached
     private
 
     def find_session(request, sid)
-      visit_of(request).load(sid, Lifetime.new(request.session_options[:expire_after]))
+      visit_of(request).load(sid, lifetime(request.session_options))
     end
 
     def write_session(request, sid, session, options)
-      visit_of(request).save(session, Lifetime.new(options[:expire_after]))
+      visit_of(request).save(session, lifetime(options))
       sid
     end
 
@@ -65,10 +65,14 @@ module Raftcached
       return unless visit_of(request).confirmed?
 
       # Pages that need no refresh send no cookie, so the cookie needs the slack of its item.
-      slack = Lifetime.new(cookie[:expire_after]).slack
+      slack = lifetime(cookie).slack
+      cookie[:max_age] = cookie[:max_age].to_i + slack if cookie[:max_age]
       cookie[:expires] += slack if cookie[:expires].is_a?(Time)
       super
     end
+
+    # A cookie with `max_age` is resent only when its item is refreshed.
+    def lifetime(options) = Lifetime.new(options[:expire_after] || options[:max_age])
 
     def visit_of(request) = request.get_header(@visit_header)
   end
