@@ -17,7 +17,7 @@ PACKAGE = ROOT / "integrations/node"
 SECRET = "a secret that all servers of the tests share"
 MEMCACHED = f"['{HOST}:11211']"
 STORES = {
-    "connect-redis": f"require('./connect-redis.js')('{HOST}:6379')",
+    "connect-redis": f"(await import('./connect-redis.mjs')).connect('{HOST}:6379')",
     "connect-memcached": f"new (require('connect-memcached')(session))({{ hosts: {MEMCACHED} }})",
     "connect-memjs": f"new (require('connect-memjs')(session))({{ servers: {MEMCACHED} }})",
 }
@@ -56,14 +56,18 @@ class Versions:
     def install(self) -> pathlib.Path:
         lock = APPS / "package-lock.json"
         sources = [PACKAGE / "package.json", *sorted(PACKAGE.glob("src/*"))]
-        return cached(f"node-{self.name}", f"install_node . {lock}{self.commands()}", lock, *sources)
+        return cached(
+            f"node-{self.name}", f"install_node . {lock}{self.commands()}", lock, *sources
+        )
 
 
 ALL_PACKAGES = json.loads((APPS / "package.json").read_bytes())["dependencies"]
 LATEST = Versions("latest", "*", " ".join(f"{name}@latest" for name in ALL_PACKAGES))
 CURRENT = LATEST if IS_NEWEST else Versions("current")
 NEWEST = LATEST if IS_NEWEST else Versions("26", "26", "connect-redis@11.0.0")
-OLDEST = Versions("18", "18", "express@4.17.1 express-session@1.17.0 connect-redis@8.1.0 redis@4.7.1")
+OLDEST = Versions(
+    "18", "18", "express@4.17.1 express-session@1.17.0 connect-redis@8.1.0 redis@4.7.1"
+)
 OLDEST_FASTIFY = Versions("20", "20", "fastify@5.0.0 @fastify/cookie@11.0.1")
 
 
@@ -102,10 +106,10 @@ class Express(Stack):
 
     def processes(self, setup: Setup) -> list[Process]:
         code = setup.adapt(self.settings(setup))
-        (setup.home / "settings.js").write_text(f"module.exports = (app) => {{\n{code}}};\n")
+        (setup.home / "settings.js").write_text(f"module.exports = async (app) => {{\n{code}}};\n")
         (setup.home / "node_modules").symlink_to(self.modules)
-        for name in (self.framework, "connect-redis", "steps"):
-            shutil.copy(APPS / f"{name}.js", setup.home)
+        for name in (f"{self.framework}.js", "connect-redis.mjs", "steps.js"):
+            shutil.copy(APPS / name, setup.home)
         argv = [self.node, f"{self.framework}.js"]
         return [setup.process(argv, PORT=setup.http_port, SESSION_SECRET=SECRET)]
 

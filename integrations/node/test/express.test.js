@@ -2,7 +2,7 @@
 
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
-const { Readable } = require("node:stream");
+const { Readable, pipeline } = require("node:stream");
 const { test } = require("node:test");
 const { promisify } = require("node:util");
 const compression = require("compression");
@@ -46,13 +46,14 @@ async function shop(t, page, { compress, ...options } = {}) {
       response.redirect("/who");
     },
   };
-  for (const [name, handler] of Object.entries(pages)) app.get(`/${name}`, handler);
+  const router = express.Router();
+  for (const [name, handler] of Object.entries(pages)) router.get(`/${name}`, handler);
   /** @type {express.ErrorRequestHandler} */
   const sorry = (error, _request, response, next) => {
     if (response.headersSent) return next(error);
     setImmediate(() => response.status(error.status ?? 500).send(`sorry: ${error.message}`));
   };
-  const server = app.use(sorry).listen(0, "127.0.0.1");
+  const server = app.use(sorry, router.use(sorry)).listen(0, "127.0.0.1");
   await once(server, "listening");
   t.after(() => server.close().closeAllConnections());
   const browser = new Browser(server);
@@ -67,6 +68,8 @@ const OUTPUTS = {
   writeHead: (_, response) => response.writeHead(200, { "content-length": 2 }).end("ab"),
   flushHeaders: (_, response) => (response.flushHeaders(), response.end("ab")),
   pipe: (_, response) => Readable.from(["a", "b"]).pipe(response),
+  pipeline: (_, response) => pipeline(Readable.from(["a", "b"]), response, () => {}),
+  file: (_, response) => response.sendFile(__filename, { start: 1, end: 2, dotfiles: "allow" }),
   callback: (_, response) => response.write("a", () => response.end("b")),
   ticks: (_, response) => (response.write("a"), setImmediate(() => response.end("b"))),
 };
@@ -87,7 +90,7 @@ for (const compress of ["never", "before", "after"]) {
       assert.match(await browser.get("/page"), ERROR_PAGE);
       assert.equal(browser.cookie, cookie);
       store.refuse(/^$/);
-      assert.equal(await browser.get("/page"), "200 ab");
+      assert.equal(await browser.get("/page"), name === "file" ? "200 us" : "200 ab");
       assert.equal(store.sessions[0].count, 1);
     });
   }

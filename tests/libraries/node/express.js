@@ -3,11 +3,8 @@ const { Readable } = require("node:stream");
 const { promisify } = require("node:util");
 const { lines, run } = require("./steps");
 
-const app = require("express")();
-app.get("/plain", (request, response) => response.end());
-require("./settings")(app);
-
-app.get("/", (request, response, next) => {
+/** @type {import("express").RequestHandler} */
+function shop(request, response, next) {
   const call = (name) => promisify(request.session[name]).call(request.session);
   async function rotate() {
     const entries = { ...request.session };
@@ -19,5 +16,10 @@ app.get("/", (request, response, next) => {
     else if (last === "stream") Readable.from(lines(request)).pipe(response);
     else response.json(answer);
   }, next);
+}
+
+const app = require("express")();
+app.get("/plain", (request, response) => response.end());
+require("./settings")(app).then(() => {
+  app.get("/", shop).listen(Number(process.env.PORT), "127.0.0.1");
 });
-app.listen(Number(process.env.PORT), "127.0.0.1");

@@ -5,7 +5,7 @@ const { lines, run } = require("./steps");
 const root = require("fastify")({ logger: { level: "error" } });
 root.get("/plain", async () => "");
 root.register(async (app) => {
-  require("./settings")(app);
+  await require("./settings")(app);
   app.get("/", async (request, reply) => {
     const names = () => Object.keys(request.session).filter((name) => !/^(__|cookie$)/.test(name));
     const [answer, last] = await run(request, {

@@ -1,9 +1,9 @@
 // connect-redis on database 1, as an application sets it up.
-const { RedisStore } = require("connect-redis");
-const { createClient } = require("redis");
+import { RedisStore } from "connect-redis";
+import { createClient } from "redis";
 
 /** @param {string} address */
-module.exports = (address) => {
+export function connect(address) {
   const client = createClient({ url: `redis://${address}/1` });
   // Without this listener, a lost connection ends the process.
   client.on("error", () => {}).connect();
@@ -19,4 +19,4 @@ module.exports = (address) => {
       done(Object.assign(new Error("the session has ended"), { code: "ENOENT" }));
     });
   return store;
-};
+}
