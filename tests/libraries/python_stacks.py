@@ -115,6 +115,8 @@ class Django(Python):
         self.stock = {name: Port.REDIS if "edis" in name else Port.MEMCACHED for name in CACHES}
         self.renews_on_read = self.saves_every_request
         self.round_trips = 2 if self.saves_every_request else 1
+        if self.saves_every_request:
+            self.limits = {**self.limits, "a_read_beside_a_rotation": Outcome.REFUSED}
 
     def processes(self, setup: Setup) -> list[Process]:
         code = [DJANGO_SETTINGS, f"SESSION_SAVE_EVERY_REQUEST = {self.saves_every_request}"]
