@@ -435,16 +435,18 @@ pub(crate) enum Generated {
     Tomcat7,
     /// PHP with php-memcached
     Php,
-    /// Django with pymemcache
+    /// Django with raftcached's package
     Django,
-    /// Flask with Flask-Session
+    /// Flask with raftcached's package
     Flask,
-    /// Rails with dalli
+    /// Rails with raftcached's gem
     Rails,
-    /// Rack with dalli
+    /// Rack with raftcached's gem
     Rack,
-    /// Express with connect-memjs
+    /// Express with raftcached's package
     Express,
+    /// Fastify with raftcached's package
+    Fastify,
     /// MediaWiki with php-memcached
     Mediawiki,
     /// Laravel with php-memcached

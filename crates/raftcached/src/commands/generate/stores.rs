@@ -24,9 +24,10 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
         };
     }
     match what {
-        Generated::Django => (page!("django"), GUARDED, &["guard", "redis"]),
-        Generated::Express => (page!("express"), GUARDED, REDIS),
-        Generated::Flask => (page!("flask"), PLAIN, &["redis"]),
+        Generated::Django => (page!("django"), &["settings", "extras"], &[]),
+        Generated::Express => (page!("express"), PLAIN, &[]),
+        Generated::Fastify => (page!("express"), &["fastify"], &[]),
+        Generated::Flask => (page!("flask"), PLAIN, &[]),
         Generated::Laravel => {
             (page!("laravel"), &["guard", "provider", "settings"], &["redis-provider", "redis"])
         }
@@ -34,8 +35,8 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
         Generated::Mediawiki => (page!("mediawiki"), PLAIN, &[]),
         Generated::Php => (page!("php"), PLAIN, &["redis", "redis-locking", "redis-guard"]),
         Generated::PhpHandler => (page!("php"), HANDLER, &[]),
-        Generated::Rack => (page!("rails"), &["guard", "rack"], &[]),
-        Generated::Rails => (page!("rails"), GUARDED, REDIS),
+        Generated::Rack => (page!("rails"), &["rack"], &[]),
+        Generated::Rails => (page!("rails"), PLAIN, &[]),
         Generated::Simplesamlphp => (page!("simplesamlphp"), GUARDED, &[]),
         Generated::Spring => (page!("spring"), PLAIN, REDIS),
         Generated::SpringManager => (page!("spring"), MANAGER, &[]),
@@ -71,8 +72,8 @@ pub(super) fn store(
     let (parts, usual_port) = if is_redis { (redis, REDIS_PORT) } else { (memcached, CLIENT_PORT) };
     anyhow::ensure!(
         !parts.is_empty(),
-        "--redis: there are settings for django, express, flask, laravel, php, rails, spring, \
-         symfony, tomcat and compose"
+        "--redis: there are settings for laravel, php, spring, symfony, tomcat and compose; our own \
+         libraries use the memcached port, so leave the option out"
     );
     let usual = HostPort::new(LOOPBACK, usual_port);
     let address @ HostPort { host, port } = address.unwrap_or(&usual);
@@ -135,19 +136,20 @@ mod tests {
             (Generated::Symfony, false, "('10.0.0.7', 11300)"),
             (Generated::Laravel, false, "('10.0.0.7', 11300)"),
             (Generated::Simplesamlphp, false, "('10.0.0.7', 11300)"),
-            (Generated::Rack, false, "Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
+            (Generated::Rack, false, "server: \"10.0.0.7:11300\""),
             (Generated::Spring, false, "(\"10.0.0.7\", 11300)"),
             (Generated::TomcatManager, false, "address=\"10.0.0.7:11300\""),
             (Generated::SpringManager, false, "raftcached.session.address=10.0.0.7:11300"),
             (Generated::PhpHandler, false, "save_path = \"10.0.0.7:11300\""),
             (Generated::SymfonyHandler, false, "['10.0.0.7:11300']"),
             (Generated::LaravelHandler, false, "RAFTCACHED_SESSION=10.0.0.7:11300"),
-            (Generated::Django, true, "redis://10.0.0.7:11300"),
-            (Generated::Express, true, "redis://10.0.0.7:11300"),
-            (Generated::Flask, true, "redis://10.0.0.7:11300"),
+            (Generated::Django, false, "\"ADDRESS\": \"10.0.0.7:11300\""),
+            (Generated::Express, false, "address: '10.0.0.7:11300'"),
+            (Generated::Fastify, false, "address: '10.0.0.7:11300'"),
+            (Generated::Flask, false, "SessionInterface(\"10.0.0.7:11300\")"),
             (Generated::Laravel, true, "tcp://10.0.0.7:11300"),
             (Generated::Php, true, "tcp://10.0.0.7:11300"),
-            (Generated::Rails, true, "redis://10.0.0.7:11300"),
+            (Generated::Rails, false, "server: \"10.0.0.7:11300\""),
             (Generated::Spring, true, "redis://10.0.0.7:11300"),
             (Generated::Symfony, true, "('10.0.0.7', 11300"),
             (Generated::Tomcat, true, "redis://10.0.0.7:11300"),
