@@ -8,7 +8,7 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
 [ "$(cd "$release" && sha256sum raftcached*)" = "$(< "$release/SHA256SUMS")" ]
-tar -xf "$release"/raftcached-*.tgz -C "$scratch"
+tar -xf "$release"/raftcached-[0-9]*.tgz -C "$scratch"
 diff -r dist/helm/raftcached "$scratch/raftcached"
 
 # Prints the lines of all files in a folder, without the markup and targets of links.
@@ -63,6 +63,12 @@ check_libraries() {
     python3 -m zipfile --extract "$release/raftcached-session-php-$version.zip" "$scratch/composer"
     diff -r integrations/php/src "$scratch/composer/src"
     grep -F "\"version\": \"$version\"" "$scratch/composer/composer.json"
+    tar -xf "$release/raftcached-node-$version.tgz" -C "$scratch"
+    diff -r integrations/node/src "$scratch/package/src"
+    python3 -m zipfile --extract "$release/raftcached-$version-py3-none-any.whl" "$scratch/wheel"
+    diff -r --exclude __pycache__ integrations/python/src/raftcached "$scratch/wheel/raftcached"
+    gem unpack "$release/raftcached-$version.gem" --target "$scratch"
+    diff -r integrations/ruby/lib "$scratch/raftcached-$version/lib"
 }
 
 check_libraries
