@@ -20,8 +20,6 @@ from web import Server
 
 User = Shopper[Server]
 Situation = Callable[[User, Server], Outcome]
-# Without a pause, a polling tab would keep a lock from all others.
-POLL_S = 0.01
 RACE_COUNT = 10 if IS_QUICK else 200
 
 
@@ -136,8 +134,12 @@ def a_logout_beside_two_polling_tabs(user: User, other: Server) -> Outcome:
     def poll(
         tab: User, server: Server, steps: str, pages: list[Page], stop: threading.Event
     ) -> None:
-        while not stop.wait(random.uniform(0, POLL_S)):
+        page_s = 0.0
+        # Without a pause, a tab would keep a lock from all others.
+        while not stop.wait(random.uniform(0, 2 * page_s)):
+            began = time.monotonic()
             pages.append(tab.page(steps.format(len(pages)), server))
+            page_s = time.monotonic() - began
 
     def trial() -> Outcome:
         member, stop = Shopper(user.server), threading.Event()
