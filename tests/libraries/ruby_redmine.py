@@ -54,14 +54,16 @@ def start_redmine(site: Site, suite: str) -> list[int]:
     env = os.environ | {"RAILS_ENV": "production", "SECRET_KEY_BASE": "x" * 64, "HOME": str(home)}
 
     def run(script: str) -> None:
-        subprocess.run([*prefix, "bash", "-ec", script], env=env, check=True, stdout=subprocess.PIPE)
+        subprocess.run(
+            [*prefix, "bash", "-ec", script], env=env, check=True, stdout=subprocess.PIPE
+        )
 
     subprocess.run([ROOT / "integrations/ruby/build", home], check=True)
     run(CONFIGURE + page["install"])
     settings = page["settings"].replace(f'"{HOST}:11211"', 'ENV.fetch("AGENT", "unused")')
     (home / "config/initializers/session_store.rb").write_text(settings)
     run(PREPARE)
-    ports = free_ports(2)
+    ports: list[int] = free_ports(2)
     for port, (_, agent) in zip(ports, site.agents, strict=True):
         argv = [*prefix, "bundle", "exec", "puma", "--bind", f"tcp://{HOST}:{port}"]
         variables = env | {"AGENT": f"{HOST}:{agent}"}
