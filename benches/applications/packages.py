@@ -33,7 +33,8 @@ TURN_COUNT = 150
 def latency(user: Shopper[Server], path: str) -> float:
     time.sleep(random.uniform(1, 3) * ROUND_TRIP_S)
     began = time.monotonic()
-    same(user.request(user.server.port, path)[0], 200)
+    status, body = user.request(user.server.port, path)
+    assert status == 200, f"{user.server} answers {path} with {status}: {body[:500]}"
     return time.monotonic() - began
 
 
