@@ -44,7 +44,8 @@ check() {
 
 # The packages for Node.js and Python have checks of their own, with their frameworks installed.
 tracked() {
-    git ls-files "$@" ':!integrations/node/*.js' ':!integrations/python/*.py' | grep -vxFf <(printf '%s\n' "${OLDER[@]}")
+    git ls-files "$@" | grep -vE '^integrations/(node|python)/.*\.(m?js|py)$' |
+        grep -vxFf <(printf '%s\n' "${OLDER[@]}")
 }
 
 # over PATTERN COMMAND... runs a command with the files that match.

@@ -48,7 +48,8 @@ def a_lost_request_or_reply_is_repeated(site: Site, stack: Stack) -> None:
     server = site.server(stack, is_watched=True)
     user, proxy = Shopper(server), server.proxy
     assert proxy is not None
-    key, cart = re.escape(stack.key(user.id)), []
+    key = re.escape(stack.key(user.id))
+    cart: list[str] = []
     for lose in (proxy.drop_reply, proxy.drop_request):
         for verbs in ("mg", "ms|xs|cas"):
             drop = lose(f"({verbs}) {key} ")
