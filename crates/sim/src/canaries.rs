@@ -44,9 +44,8 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::StrangerFollowed | Canary::StrangerInvited => is(Drill::ReusedAddress),
         Canary::HandshakesWasted => is(Drill::Storm),
         Canary::ReadOvertaken => setup.has_mixed_pipelines() && asks_nodes,
-        Canary::ReleasedWithoutToken | Canary::ReleasedBeforeSave | Canary::ReleasedAtDrain => {
-            setup.has_lockers()
-        }
+        Canary::ReleasedWithoutToken | Canary::ReleasedAtDrain => setup.has_lockers(),
+        Canary::ReleasedBeforeSave => setup.has_slow_saves(),
         Canary::FoundersHurry => is(Drill::NamedNodes),
         Canary::AnyDiskSucceeds => is(Drill::LongSyncs),
         Canary::BulkWritersUnpaced => is(Drill::BulkWriter),

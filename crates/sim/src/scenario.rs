@@ -37,6 +37,7 @@ use frontend::{FrontendConfig, SimulatedServer};
 use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
+use crate::loss;
 use crate::name_server::Dns;
 use crate::network::{HostId, LinkQuality};
 use crate::plan::Planned;
@@ -363,7 +364,15 @@ impl Setup {
 
     /// Whether `locks` applies.
     pub fn has_lockers(&self) -> bool {
-        self.locks && self.takes_further_keys()
+        // An operator who writes a shard off gives up its locks and sessions.
+        let writes_off =
+            self.moves.is_some() && loss::Kind::draw(self) == Some(loss::Kind::WriteOff);
+        self.locks && self.takes_further_keys() && !writes_off
+    }
+
+    /// Whether pages wait for the lock of a killed page, whose save takes long to upload.
+    pub fn has_slow_saves(&self) -> bool {
+        self.has_lockers() && self.mbit == 100 && self.agent && !self.far
     }
 
     /// The oracle is not told when keys beside the usual ones are flushed or evicted.

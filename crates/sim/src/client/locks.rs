@@ -106,10 +106,12 @@ impl Lockers {
 
     /// Runs the pages for one tick, and begins new ones if `asks` is set. An error is a violation.
     pub(crate) fn run(&mut self, cluster: &Cluster, asks: bool) -> Result<(), String> {
+        let is_awaited = self.shared.killed.is_some() && cluster.setup.has_slow_saves();
+        let pause_ticks = if is_awaited { WAITER_PAUSE_TICKS } else { PAUSE_TICKS };
         for worker in &mut self.workers {
             *worker = match worker.take() {
                 Some(page) => page.run(cluster, &mut self.shared)?,
-                None if asks && self.shared.draw.once_in(PAUSE_TICKS) => {
+                None if asks && self.shared.draw.once_in(pause_ticks) => {
                     Page::begin(cluster, &mut self.shared)
                 }
                 None => None,
@@ -219,14 +221,23 @@ impl Page {
             }
             return Some(self);
         }
-        let len = if shared.draw.once_in(3) { LARGE_SESSION_LEN } else { 10 };
+        let is_slow = self.fate == Fate::IsKilled && cluster.setup.has_slow_saves();
+        let large_len = if is_slow { SLOW_SESSION_LEN } else { LARGE_SESSION_LEN };
+        let len = if shared.draw.once_in(3) { large_len } else { 10 };
         let save = format!("ms locked {len} {}\r\n{}\r\n", self.cas.1, "s".repeat(len));
         if self.fate != Fate::IsKilled {
             self.ask(cluster, Stage::Saving, &save);
             return Some(self);
         }
         // The endpoint fails to send the first reply while the save is in flight.
-        self.socket.send(cluster, &format!("mn\r\n{save}"));
+        let first = if len == SLOW_SESSION_LEN {
+            // Any small request would end the connection before the save has been proposed.
+            let value = "s".repeat(LARGE_SESSION_LEN);
+            format!("ms locked {LARGE_SESSION_LEN} C{}\r\n{value}", u64::MAX)
+        } else {
+            "mn".to_owned()
+        };
+        self.socket.send(cluster, &format!("{first}\r\n{save}"));
         shared.is_in_doubt |= shared.killed.is_some();
         shared.killed = Some((cluster.now_us, self.socket.endpoint));
         None
@@ -299,6 +310,9 @@ const PROBE_EVERY_US: u64 = 500_000;
 const LONG_PAGE_US: u64 = 12_000_000;
 /// The mean pause of a worker between two attempts.
 const PAUSE_TICKS: u64 = 60;
+const WAITER_PAUSE_TICKS: u64 = 4;
+/// On a narrow link, the next page can lock and read before a write of this length has arrived.
+const SLOW_SESSION_LEN: usize = 200_000;
 /// A write of this length travels beside the small ones, which can overtake it.
 const LARGE_SESSION_LEN: usize = 40_000;
 const LINE_TOO_LONG: usize = 20_000;

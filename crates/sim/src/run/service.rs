@@ -122,11 +122,17 @@ fn committed(cluster: &Cluster) -> u64 {
 }
 
 /// Whether `host` has a node whose copy cannot follow a leader that serves others: the link between
-/// them is cut, or a flood takes all the CPU time that it needs to catch up. Agents have no copy.
+/// them is cut, or a flood takes all the CPU time that it needs to catch up. An agent has
+/// no copy, but needs a new connection to the leader, as docs/guarantees.md says.
 fn cannot_keep_up(cluster: &Cluster, host: HostId) -> bool {
-    let Some(node) = cluster.hosts.get(host).and_then(|host| host.node()) else { return false };
-    let (network, setup, view) = (&cluster.network, &cluster.setup, node.view());
+    let (network, setup) = (&cluster.network, &cluster.setup);
     let fails = |from, to| network.is_cut(from, to) || network.is_blocked(from, to);
+    let Some(node) = cluster.hosts.get(host).and_then(|host| host.node()) else {
+        let is_closed =
+            |leader| (0..=setup.nodes).all(|from| from == leader || fails(from, leader));
+        return host == setup.nodes && cluster.leader().is_some_and(is_closed);
+    };
+    let view = node.view();
     let is_cut = |leader| fails(host, leader) || fails(leader, host);
     cluster.leader().is_some_and(is_cut) || setup.saturates_cpus() && view.applied < view.committed
 }
