@@ -119,7 +119,7 @@ fn a_refusal_names_its_reason_and_the_next_command_is_served() {
         ("SET k v EX 1 PX 1", "-ERR syntax error"),
         ("GETEX k PERSIST EX 1", "-ERR syntax error"),
         ("HELLO 4", "-NOPROTO"),
-        ("MGET k ", "-LIMIT a key"),
+        ("RENAME k ", "-LIMIT a key"),
         (&long_key, "-LIMIT a key"),
         (&many_keys, "-LIMIT a command must have at most 262144 arguments"),
         (&large_item, "-LIMIT the item is larger"),
