@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use canary::Canary;
 use engine::{Backend, Unavailable};
 use protocol::{ProtocolError, ReplyTo, RespReply, TextReply};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -405,7 +406,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
 
     /// Sends the pending replies, and closes.
     async fn end(&mut self) -> io::Result<End> {
-        self.wait(Need::Close).await?;
+        if !(Canary::ReleasedBeforeSave.is_planted() && self.watches_host) {
+            self.wait(Need::Close).await?;
+        }
         if !self.input_ended {
             linger(self.stream).await?;
         }

@@ -229,15 +229,10 @@ impl Page {
             self.ask(cluster, Stage::Saving, &save);
             return Some(self);
         }
-        // The endpoint fails to send the first reply while the save is in flight.
-        let first = if len == SLOW_SESSION_LEN {
-            // Any small request would end the connection before the save has been proposed.
-            let value = "s".repeat(LARGE_SESSION_LEN);
-            format!("ms locked {LARGE_SESSION_LEN} C{}\r\n{value}", u64::MAX)
-        } else {
-            "mn".to_owned()
-        };
-        self.socket.send(cluster, &format!("{first}\r\n{save}"));
+        // The endpoint fails to send the reply to `mn` while a small save is in flight. It would fail
+        // before it has read a large one.
+        let first = if len < LARGE_SESSION_LEN { "mn\r\n" } else { "" };
+        self.socket.send(cluster, &format!("{first}{save}"));
         shared.is_in_doubt |= shared.killed.is_some();
         shared.killed = Some((cluster.now_us, self.socket.endpoint));
         None
@@ -312,7 +307,7 @@ const LONG_PAGE_US: u64 = 12_000_000;
 const PAUSE_TICKS: u64 = 60;
 const WAITER_PAUSE_TICKS: u64 = 4;
 /// On a narrow link, the next page can lock and read before a write of this length has arrived.
-const SLOW_SESSION_LEN: usize = 200_000;
+const SLOW_SESSION_LEN: usize = 250_000;
 /// A write of this length travels beside the small ones, which can overtake it.
 const LARGE_SESSION_LEN: usize = 40_000;
 const LINE_TOO_LONG: usize = 20_000;
