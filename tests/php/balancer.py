@@ -20,7 +20,9 @@ http {{
 
 def start_nginx(site: Site, text: str) -> int:
     home, [port] = site.home("nginx"), free_ports(1)
-    (home / "nginx.conf").write_text(FRAME.format(text.replace("listen 80", f"listen {HOST}:{port}")))
+    (home / "nginx.conf").write_text(
+        FRAME.format(text.replace("listen 80", f"listen {HOST}:{port}"))
+    )
     argv = ["/usr/sbin/nginx", "-e", "stderr", "-p", home, "-c", "nginx.conf"]
     nginx = Process("nginx", argv, home)
     site.running.callback(nginx.kill)
@@ -66,7 +68,9 @@ def test_a_second_prepended_file_runs_beside_ours(site: Site) -> None:
     user = Browser()
     shown(user.request(port, "/any/path?do=login:ann"))
     same(user.request(port, "/admin/page.php"), (200, "systemann"))
-    (root / ".user.ini").write_bytes(f"; a plugin\r\nauto_prepend_file = '{root}/plugin.php'\r\n".encode())
+    (root / ".user.ini").write_bytes(
+        f"; a plugin\r\nauto_prepend_file = '{root}/plugin.php'\r\n".encode()
+    )
     same(user.request(port, "/admin/page.php"), (200, "pluginann"))
     assert "ann" in ask(site, f"mg memc.sess.key.{user.cookies[COOKIE]} v")
 

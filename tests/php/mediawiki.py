@@ -28,7 +28,9 @@ def install(site: Site) -> pathlib.Path:
 
 def start(site: Site, home: pathlib.Path, agent: int) -> Server:
     server = site.server("php", agent=agent, script="wiki.php")
-    page = blocks("mediawiki")["settings"].replace(f"{HOST}:11211", f"{HOST}:{site.agents[agent][1]}")
+    page = blocks("mediawiki")["settings"].replace(
+        f"{HOST}:11211", f"{HOST}:{site.agents[agent][1]}"
+    )
     (server.home / "settings.php").write_text((home / "LocalSettings.php").read_text() + page)
     (server.home / "wiki.php").write_text(
         f"<?php define('MW_CONFIG_FILE', __DIR__ . '/settings.php');"
@@ -58,7 +60,9 @@ def full_test_mediawiki_keeps_its_login_in_the_cluster(site: Site) -> None:
     home, user = install(site), Browser()
     first, second = (start(site, home, agent) for agent in range(2))
     login = {"username": "Ann", "password": PASSWORD, "loginreturnurl": f"http://{HOST}/"}
-    reply = call(user, second, action="clientlogin", logintoken=token(user, first, "login"), **login)
+    reply = call(
+        user, second, action="clientlogin", logintoken=token(user, first, "login"), **login
+    )
     same(reply["clientlogin"]["status"], "PASS")
     assert ask(site, f"mg my_wiki:MWSession:{user.cookies['my_wiki_session']}") == "HD"
 

@@ -19,7 +19,9 @@ from text_proxy import TextProxy
 APPS = pathlib.Path(__file__).with_name("apps")
 COOKIE = "PHPSESSID"
 # Laravel's prefix has no colon from version 11.
-LARAVEL = "laravel.sessions" + ("" if "experimental" in os.environ.get("PHP_LIBRARIES", "") else ":")
+LARAVEL = "laravel.sessions" + (
+    "" if "experimental" in os.environ.get("PHP_LIBRARIES", "") else ":"
+)
 PREFIXES = {"php": "memc.sess.key.", "symfony": "sf2s", "laravel": LARAVEL}
 IS_QUICK = bool(os.environ.get("QUICK"))
 TIMEOUT_S = 60

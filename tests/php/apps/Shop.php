@@ -45,11 +45,13 @@ final class Shop
     /** The page in Symfony or Laravel, where the last step may select another kind of response. */
     public static function response(array $session, string $steps): Response
     {
-        $body = self::page($session + ['redirect' => fn () => null, 'stream' => fn () => null], $steps);
+        $endings = ['redirect' => fn () => null, 'stream' => fn () => null];
+        $body = self::page($session + $endings, $steps);
         if (preg_match('/\bstream$/', $steps)) {
             return new StreamedResponse([self::class, 'stream']);
         }
-        return preg_match('/\bredirect$/', $steps) ? new RedirectResponse('/') : new Response($body);
+        $redirects = preg_match('/\bredirect$/', $steps);
+        return $redirects ? new RedirectResponse('/') : new Response($body);
     }
 
     public static function stream(): void
