@@ -16,6 +16,7 @@ import time
 import node_stacks
 import python_stacks
 import ruby_stacks
+from browser import Browser
 from shopping import Shopper, same
 from stack import Port, Stack
 from turns import distant, show, take_turns
@@ -30,16 +31,18 @@ WARM_UP_COUNT = 500
 TURN_COUNT = 150
 
 
-def latency(user: Shopper[Server], path: str) -> float:
+def latency(user: Browser, server: Server, path: str) -> float:
     time.sleep(random.uniform(1, 3) * ROUND_TRIP_S)
     began = time.monotonic()
-    status, body = user.request(user.server.port, path)
-    assert status == 200, f"{user.server} answers {path} with {status}: {body[:500]}"
+    status, body = user.request(server.port, path)
+    assert status == 200, f"{server} answers {path} with {status}: {body[:500]}"
     return time.monotonic() - began
 
 
 def session_time(user: Shopper[Server], steps: str) -> float:
-    return latency(user, f"/?do={steps.format(random.random())}") - latency(user, "/plain")
+    # With a cookie, Flask and Rails load the session even for a page that does not use it.
+    plain = latency(Browser(), user.server, "/plain")
+    return latency(user, user.server, f"/?do={steps.format(random.random())}") - plain
 
 
 def measure(site: Site, stack: Stack, redis_port: int) -> None:
