@@ -1,9 +1,11 @@
 # shellcheck shell=sh
-# The steps that the .deb and the RPM share. dist/build copies them into their scripts.
+# The steps that the .deb and the RPM share. dist/build copies them into their scripts, and
+# `raftcached setup` runs add_user.
 
 add_user() {
+    getent group raftcached > /dev/null || groupadd --system raftcached
     getent passwd raftcached > /dev/null ||
-        useradd --system --user-group --no-create-home --home-dir /nonexistent \
+        useradd --system --gid raftcached --no-create-home --home-dir /nonexistent \
             --shell /usr/sbin/nologin raftcached
 }
 
@@ -48,10 +50,9 @@ print_next_steps() {
         echo "$unit:   sudo systemctl restart $unit"
     done
     if [ -z "$(running raftcached; running raftcached-agent; enabled_links -print)" ]; then
-        echo "raftcached: for a node, edit /etc/raftcached/raftcached.toml, then:"
-        echo "raftcached:   sudo systemctl enable --now raftcached"
-        echo "raftcached: for an agent, edit /etc/raftcached/agent.env, then:"
-        echo "raftcached:   sudo systemctl enable --now raftcached-agent"
+        echo "raftcached: to found a cluster, run this on the first of its three machines:"
+        echo "raftcached:   sudo raftcached setup new HOST1 HOST2 HOST3"
+        echo "raftcached: it prints the command for each other machine"
     fi
 }
 

@@ -58,7 +58,7 @@ is_go_formatted() {
     return 1
 }
 
-mapfile -t scripts < <(tracked '*.sh' tests/run tests/quick .ci/run dist/{build,check-tag,image,notices,units} \
+mapfile -t scripts < <(tracked '*.sh' tests/run tests/quick .ci/run dist/{build,check-tag,image,notices} \
     'integrations/*/build' 'integrations/*/check')
 # SC2016 is off, because many scripts pass code to another shell in single quotes.
 check shellcheck --external-sources --exclude=SC2016 "${scripts[@]}"

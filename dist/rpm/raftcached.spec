@@ -19,7 +19,7 @@ License: (MIT OR Apache-2.0) AND Apache-2.0 AND BSD-3-Clause AND BSL-1.0 AND ISC
 Packager: @MAINTAINER@
 AutoReqProv: no
 Requires: glibc >= @GLIBC@
-Requires(pre): /usr/sbin/useradd
+Requires(pre): /usr/sbin/groupadd, /usr/sbin/useradd
 Requires(post,preun): coreutils, findutils, sed
 Provides: user(raftcached), group(raftcached)
 

@@ -14,6 +14,7 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Report, wait_until
+from fleet import set_up
 from machine import DEADLINE_S, HOME, OWNER, ROOT_USER, connect, run
 from pages import blocks
 from server import Server, package
@@ -25,8 +26,7 @@ BLOCKS = blocks(ROOT / PAGE)
 WHOLE = "OK: 3 voters, tolerates 1 failure"
 # The ports of the web servers.
 SHOP, SHARED_BLOG, BLOG = 8001, 8002, 8003
-RENAME = '"/^name =/s/n1/$HOSTNAME/"'
-FIRST_AGENT = 'session.save_path = "127.0.0.1:11210"'
+FIRST_AGENT = 'session.save_path = "127.0.0.1:11211"'
 
 
 class Applications:
@@ -78,8 +78,8 @@ class Applications:
 
     def ask_blog(self, requests: str) -> str:
         """Sends the output of a shell line to the blog's agent, after the password."""
-        login = r'p=$(tr : " " < blog/password); printf "set a 0 0 ${#p}\r\n$p\r\n"'
-        return self.n1.type_in_time(f"({login}; {requests}; echo quit) | nc 127.0.0.1 11310")
+        login = r'p=$(tr : " " < password); printf "set a 0 0 ${#p}\r\n$p\r\n"'
+        return self.n1.type_in_time(f"({login}; {requests}; echo quit) | nc 127.0.0.1 11311")
 
     def wait_whole(self) -> None:
         for port in (31211, 31311):
@@ -94,16 +94,8 @@ class Applications:
                 shutil.copy(file, machine.root / HOME)
             shutil.copy(ROOT / "tests/machines/site.php", machine.root / "srv")
         self.everywhere("sudo dpkg --install *.deb", "sudo useradd shop", "sudo useradd blog")
-        self.n1.type("raftcached secret")
-        self.distribute("node.secret", "agent.secret")
-        edits = f"""-e {RENAME} -e '$a metrics-listen = "0.0.0.0:31212"'"""
-        self.everywhere(
-            f"sudo sed -i {edits} /etc/raftcached/raftcached.toml",
-            "sudo sed -i '/^#RAFTCACHED_PORT/s/#//' /etc/raftcached/agent.env",
-            *commands("Start the nodes", "docs/install.md"),
-            *commands("Start an agent", "docs/agents.md"),
-            *commands("Install the handler", "docs/sessions/php.md"),
-        )
+        set_up(self.machines, *commands("Deploy a cluster", "README.md")[:2])
+        self.everywhere(*commands("Install the handler", "docs/sessions/php.md"))
 
     def logins_cross_on_a_shared_cluster(self) -> None:
         self.start_site("shop", SHOP, FIRST_AGENT)
@@ -114,16 +106,13 @@ class Applications:
         self.check_users()
 
     def start_the_second_cluster(self) -> None:
-        self.n1.type(" && ".join(self.chapter("Prepare the files")))
-        for file in ("raftcached.toml", "admin.env", "agent.env"):
-            self.n1.type(f"printf %s {shlex.quote(BLOCKS[file])} > blog/{file}")
-        self.distribute(*self.n1.type("ls blog/*").split())
-        self.everywhere(f"sed -i {RENAME} blog/raftcached.toml")
-        for heading, wanted in (("Start the nodes", WHOLE), ("Start the agents", "ready")):
-            *start, check = self.chapter(heading)
-            self.everywhere(*start)
-            for machine in self.machines:
-                machine.until(check, wanted)
+        new, node = self.chapter("Set up the machines")
+        # A small cache is quickly filled.
+        set_up(self.machines, f"{new} -m 64", node)
+        create, *install = self.chapter("Add a password")
+        self.n1.type(create)
+        self.distribute("password")
+        self.everywhere(*install)
         self.everywhere(*self.chapter("Connect the application"))
         self.start_site("blog", BLOG, BLOCKS["php"])
         self.check_users()
@@ -165,15 +154,13 @@ class Applications:
     def no_login_crosses(self) -> None:
         assert (self.crossing_logins(SHOP, BLOG), self.crossing_logins(BLOG, SHOP)) == (0, 0)
         self.n1.type("! sudo -u shop cat /etc/blog-sessions.password")
-        for port in (11310, 11311):
-            assert "CLIENT_ERROR" in self.n1.type(f"echo flush_all | nc -N 127.0.0.1 {port}")
+        assert "CLIENT_ERROR" in self.n1.type("echo flush_all | nc -N 127.0.0.1 11311")
         self.check_users()
 
     def no_backup_crosses(self) -> None:
         User("only-shop").click(self.servers(SHOP)[0])
         User("only-blog").click(self.servers(BLOG)[0])
-        for line in (*self.chapter("Back it up"), *commands("Schedule", "docs/backups.md")):
-            self.n1.type_in_time(line)
+        self.n1.type_in_time("sudo systemctl start raftcached-backup raftcached-backup@blog")
         for folder, user in (("backup", "only-shop"), ("backup@blog", "only-blog")):
             found = self.n1.type(f"sudo grep -raho 'only-[a-z]*' /var/lib/raftcached-{folder}")
             assert found.split() == [user], found
@@ -193,10 +180,10 @@ class Applications:
             self.check_users()
 
     def no_eviction_crosses(self) -> None:
-        self.n1.type(r"printf 'set page 0 0 1\r\n1\r\nquit\r\n' | nc 127.0.0.1 11210")
+        self.n1.type(r"printf 'set page 0 0 1\r\n1\r\nquit\r\n' | nc 127.0.0.1 11211")
         fill = r"for n in {1..200}; do printf 'set page%s 0 0 400000\r\n%400000s\r\n' $n; done"
         assert re.search(r"STAT evictions [1-9]", self.ask_blog(f"{fill}; echo stats"))
-        first = self.n1.type(r"printf 'get page\r\nstats\r\nquit\r\n' | nc 127.0.0.1 11210")
+        first = self.n1.type(r"printf 'get page\r\nstats\r\nquit\r\n' | nc 127.0.0.1 11211")
         assert "VALUE page " in first and "STAT evictions 0\n" in first, first
         self.check_users()
 

@@ -1,4 +1,4 @@
-"""Follows README.md on bare machines, and then makes them worse; see run.sh."""
+"""Follows the manual steps on bare machines, and then makes them worse; see run.sh."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from clients import Client, enter
 from cluster import Report, wait_until
 from machine import CLOCK, COLLEAGUE, HOME, Machine, connect, show_logs
-from shown import ROOT, commands
+from shown import ROOT, by_hand, commands
 
 NODES = ("n1", "n2", "n3")
 NEW_CLUSTERS = (("n4", "n5", "n6"), ("n7", "n8", "n9"))
@@ -43,10 +43,10 @@ class Site:
         self.running[name].kill()
         self.running[name].wait()
 
-    def follow_readme(self) -> str:
-        """Deploys README's cluster, and returns what `status` says then."""
+    def follow_manual(self) -> str:
+        """Deploys the manual's cluster, and returns what `status` says then."""
         office = self.machines["office"]
-        secret, server, status, self.lines["shop"] = commands("Deploy a cluster")
+        secret, server, status, self.lines["shop"] = by_hand()
         office.type(secret)
         for name in NODES:
             self.machines[name].take(office, "node.secret")
@@ -69,7 +69,7 @@ class Site:
         return said
 
     def use_for_sessions(self) -> None:
-        """Starts README's agent, and lets the shop write and read."""
+        """Starts the manual's agent, and lets the shop write and read."""
         self.machines["shop"].take(self.machines["office"], "agent.secret")
         self.start("shop")
         wait_until("the agent listens", lambda: "ready" in self.log("shop"), START_S)
@@ -192,10 +192,12 @@ def slow_syncs(machine: Machine) -> str:
 def main() -> int:
     site = Site()
     try:
-        said = site.follow_readme()
-        REPORT.check("README's cluster starts, typed as written", said.startswith("OK"), said)
+        said = site.follow_manual()
+        REPORT.check("the manual's cluster starts, typed as written", said.startswith("OK"), said)
         site.use_for_sessions()
-        REPORT.check("README's agent serves the shop", not site.client.lost, site.client.replies)
+        REPORT.check(
+            "the manual's agent serves the shop", not site.client.lost, site.client.replies
+        )
         site.during("packets arrive 2 s late", site.late_packets)
         clocks = [f"LD_PRELOAD={CLOCK} FAKETIME={offset}" for offset in ("+1h", "-20m")]
         slow = slow_syncs(site.machines["n3"])

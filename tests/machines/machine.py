@@ -55,8 +55,10 @@ class Machine:
         """`addresses` are those of all machines, by name. `base` has the operating system."""
         self.name = name
         self.address = addresses[name]
-        self.root = WORK / name / "root"
-        layers = [WORK / name / layer for layer in ("upper", "work")]
+        # A machine that replaces another one has its name.
+        own = WORK / f"{name}-{os.urandom(4).hex()}"
+        self.root = own / "root"
+        layers = [own / layer for layer in ("upper", "work")]
         for directory in (self.root, *layers):
             directory.mkdir(parents=True)
         upper, work = layers

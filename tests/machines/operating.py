@@ -13,10 +13,9 @@ import subprocess
 
 from cluster import Report, wait_until
 from machine import COLLEAGUE, DEADLINE_S, HOME, OWNER, ROOT_USER, Machine, connect, show_logs
-from shown import DOCS, Pages, commands
+from shown import BY_HAND, DOCS, Pages, by_hand
 
 NODES = ("n1", "n2", "n3")
-INSTALL = "install.md"
 CHANGES = "nodes.md"
 MEMCACHED = "from-memcached.md"
 SECURITY = "security.md"
@@ -29,8 +28,8 @@ def inline(prefix: str) -> list[str]:
     return re.findall(f"`({prefix}[^`]*)`", (DOCS / SECURITY).read_text())
 
 
-def in_readme(subcommand: str) -> str:
-    (line,) = (line for line in commands("Deploy a cluster") if line.split()[1] == subcommand)
+def in_manual(subcommand: str) -> str:
+    (line,) = (line for line in by_hand() if line.split()[1] == subcommand)
     return line
 
 
@@ -62,8 +61,8 @@ class Operator:
         self.running[name] = self.machines[name].start(line, user)
 
     def start_node(self, name: str) -> None:
-        """Starts a node with README's command."""
-        self.start(name, in_readme("server").replace("--name n1", f"--name {name}"))
+        """Starts a node with the manual's command."""
+        self.start(name, in_manual("server").replace("--name n1", f"--name {name}"))
 
     def start_memcached(self, name: str) -> None:
         """Starts a stock memcached with one item, whose key is the name of the machine."""
@@ -132,7 +131,7 @@ class Operator:
         # The user and the directory that the package creates.
         self.type("n1", "id raftcached || sudo useradd --system raftcached")
         self.type("n1", "sudo mkdir -p /etc/raftcached")
-        self.type("n1", self.pages.take(INSTALL, "sudo install -o raftcached -m 600 node"))
+        self.type("n1", self.pages.take(BY_HAND, "sudo install -o raftcached -m 600 node"))
         options = self.machines["n1"].root / HOME / "options.toml"
         options.write_text("memory-limit = 256\n")
         self.start("n1", "raftcached server -u raftcached --config options.toml", ROOT_USER)
@@ -140,7 +139,7 @@ class Operator:
         example = (DOCS / "examples/raftcached.toml").read_text()
         added = re.findall(r"(?m)^(?:name|join|secret-file) .*\n", example)
         options.write_text(options.read_text() + "".join(added))
-        self.type("n1", self.pages.take(INSTALL, "sudo raftcached member open"), COLLEAGUE)
+        self.type("n1", self.pages.take(BY_HAND, "sudo raftcached member open"), COLLEAGUE)
         for name in NODES[1:]:
             self.start_node(name)
         self.wait_whole()
@@ -149,7 +148,7 @@ class Operator:
             self.type(name, "rm -r raftcached-data")
 
     def start_with_one_machine(self) -> None:
-        self.start("n1", self.pages.take(INSTALL, "raftcached server --name n1"))
+        self.start("n1", self.pages.take(BY_HAND, "raftcached server", "--join n1.example:21211"))
         self.store("n1", "session")
         for name in NODES[1:]:
             self.start_node(name)
@@ -167,16 +166,16 @@ class Operator:
         (options,) = inline("--peer-ca ")
         (listen,) = inline("--peer-listen ")
         self.kill("n1")
-        line = in_readme("server").replace("--secret-file node.secret", options)
+        line = in_manual("server").replace("--secret-file node.secret", options)
         self.start("n1", f"{line} {listen}")
         self.wait_whole()
         options = options.replace("/n1.", "/shop1.")
-        self.start("shop", in_readme("agent").replace("--secret-file agent.secret", options))
+        self.start("shop", in_manual("agent").replace("--secret-file agent.secret", options))
         self.find("shop", "session")
         self.kill("shop")
 
     def rotate_the_secrets(self) -> None:
-        self.start("shop", in_readme("agent"))
+        self.start("shop", in_manual("agent"))
         self.find("shop", "session")
         self.type("office", self.pages.take(SECURITY, "raftcached secret"))
         kinds = dict.fromkeys(NODES, "node.secret") | {"shop": "agent.secret"}
@@ -198,7 +197,7 @@ class Operator:
         # The running nodes must accept new connections, which prove only the new secret.
         self.kill("shop", "n3")
         self.start_node("n3")
-        self.start("shop", in_readme("agent"))
+        self.start("shop", in_manual("agent"))
         self.find("shop", "session")
         self.wait_whole()
         self.kill("shop")
@@ -252,7 +251,7 @@ class Operator:
     def explain_a_logout(self) -> None:
         line = self.pages.take("operating/users-are-logged-out.md", "sudo raftcached explain")
         key = line.split()[-1]
-        self.start("shop", in_readme("agent"))
+        self.start("shop", in_manual("agent"))
         self.store("shop", key)
         self.until("shop", line, "EXISTS: 5 B")
         self.ask("shop", f"delete {key}", "DELETED")

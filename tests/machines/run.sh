@@ -1,15 +1,16 @@
 #!/bin/bash
 # Types the commands of the documents on bare machines, each with its own network and file system.
-# checks.py follows README.md and docs/growing.md with late packets, slow disks and wrong clocks.
+# checks.py follows the manual steps and docs/growing.md with late packets, slow disks and wrong clocks.
 # operating.py follows the other pages, and shown.py names the stages of all remaining commands.
 # Ordinary users type the commands, with sudo only where a page has it.
 #
-# usage: tests/machines/run.sh [checks] [operating] [applications]
+# usage: tests/machines/run.sh [checks] [operating] [applications] [setup] [setup_faults]
 #        OLD_COMMIT=COMMIT OLD_BIN=FILE tests/machines/run.sh upgrade
 #
 # upgrade.py follows the upgrade runbook from a release, on machines with systemd. The stage
 # cluster:operators_day provides that release. applications.py follows docs/several-clusters.md
-# with two PHP sites, and also needs systemd, php and prometheus.
+# with two PHP sites, and also needs systemd, php and prometheus. setup.py follows the path to
+# production with systemd and php, and setup_faults.py disturbs it; QUICK=1 shortens both.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root, iproute2,
 # iptables, libfaketime, memcached, nc, curl, openssl, git, sudo, a C compiler and python3. Each part

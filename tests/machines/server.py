@@ -29,7 +29,7 @@ for unit in udevd udev-trigger sysctl modules-load binfmt; do
     ln -sf /dev/null "$root/etc/systemd/system/systemd-$unit.service"
 done
 echo "$2" > "$root/etc/hostname"
-cd "$root" && mkdir before && pivot_root . before && umount --lazy /before
+cd "$root" && mkdir -p before && pivot_root . before && umount --lazy /before
 container=test exec chroot . /lib/systemd/systemd --system --unit=basic.target
 """
 
@@ -54,6 +54,10 @@ class Server(Machine):
         if not CGROUPS.exists():
             CGROUPS.mkdir()
             run("mount", "-t", "cgroup2", "cgroup2", CGROUPS)
+        self.boot()
+
+    def boot(self) -> None:
+        name = self.name
         self.cgroup = CGROUPS / f"raftcached-{os.urandom(4).hex()}"
         self.cgroup.mkdir()
         join = f'echo $$ > {self.cgroup}/cgroup.procs && exec "$@"'
@@ -89,12 +93,12 @@ class Server(Machine):
         run("find", self.cgroup, "-depth", "-type", "d", "-delete")
 
 
-def package(source: pathlib.Path, program: str, name: str) -> pathlib.Path:
+def package(source: pathlib.Path, program: str, name: str, *form: str) -> pathlib.Path:
     """Packages a program with the scripts of its own sources, and returns the folder."""
     environment = {"CARGO_TARGET_DIR": str(WORK / name), "DPKG_DEB_COMPRESSOR_TYPE": "none"}
     # Without the sources of libraries, the script skips their notices.
     environment |= {"CARGO_HOME": str(WORK / "cargo"), "PATH": os.environ["PATH"]}
     environment["CARGO_NET_OFFLINE"] = "true"
-    words = [str(source / "dist/build"), "--program", program]
+    words = [str(source / "dist/build"), *form, "--program", program]
     subprocess.run(words, env=environment, check=True, capture_output=True)
     return WORK / name / "packages"

@@ -16,6 +16,7 @@ import textwrap
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
+BY_HAND = "reference/manual-setup.md"
 BLOCK = re.compile(r"^ *```(?:sh|bash|shell|console)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 # The commands that operating.py does not type: by page and prefix, the stage that takes the
@@ -25,8 +26,11 @@ ELSEWHERE = {
         "cargo ": "developers",
         "tests/": "developers",
         "docker compose ": "docker",
+        "sudo raftcached setup ": "setup",
+        "ssh ": "setup",
         "": "cluster:readme",
     },
+    "README.md": {"": "setup"},
     "../benches/README.md": {"": "developers"},
     "../fuzz/README.md": {"": "developers"},
     "docker.md": {"docker compose ": "docker", "docker build ": "docker"},
@@ -43,12 +47,14 @@ ELSEWHERE = {
         "sudo apt ": "packages",
         "sudo rpm ": "packages",
         "sudo cp ": "packages",
+    },
+    "nodes.md": {"ssh ": "setup"},
+    BY_HAND: {
+        "raftcached ": "cluster:readme",
         "sudo useradd ": "packages",
-        "sudo install -d ": "packages",
-        "sudo install -m ": "packages",
+        "sudo install ": "packages",
         "sudo systemctl ": "packages",
     },
-    "agents.md": {"": "packages"},
     "operating/all-nodes-down.md": {"": "packages"},
     "backups.md": {"sudo systemctl ": "packages"},
     "operating/backup-is-old.md": {"sudo systemctl ": "packages"},
@@ -66,6 +72,7 @@ ELSEWHERE = {
         "sudo raftcached member remove ": "cluster:operators_day",
     },
     "operating/replace-a-machine.md": {
+        "ssh ": "setup",
         "sudo systemctl ": "packages",
         "sudo raftcached member remove ": "cluster:operators_day",
     },
@@ -90,6 +97,7 @@ SELF_CHECKING = {
     "helm",
     "kubectl",
     "packages",
+    "setup",
 }
 COUNTS = {
     ("growing.md", "sudo raftcached grow "): 3,
@@ -104,11 +112,12 @@ def commands_in(text: str) -> list[str]:
     """The commands in the shell blocks of a text, without comments. A loop is one command."""
     script = "".join(textwrap.dedent(block) for block in BLOCK.findall(text))
     script = re.sub(r" *\\\n *", " ", script)
-    script = re.sub(r"  +# .*", "", script)
+    script = re.sub(r"\|\n *", "| ", script)
+    script = re.sub(r"(?m)^# .*|  +# .*", "", script)
     return [command for command in re.split(r"\n(?! |done\b)", script) if command]
 
 
-def commands(heading: str, page: str = "README.md") -> list[str]:
+def commands(heading: str, page: str) -> list[str]:
     """The shell commands of one chapter of a page."""
     chapter = (ROOT / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return commands_in(chapter)
@@ -121,16 +130,21 @@ def documents() -> dict[str, str]:
     return {os.path.relpath(path, DOCS): path.read_text() for path in paths}
 
 
+def by_hand() -> list[str]:
+    """The commands that create the secrets, start a node, show the status and start an agent."""
+    return commands("Run the processes", f"docs/{BY_HAND}")
+
+
 class Pages:
     """Hands out each command of the pages once, and knows which commands are left."""
 
     def __init__(self) -> None:
         self.left = {page: commands_in(text) for page, text in documents().items()}
 
-    def take(self, page: str, prefix: str) -> str:
-        """The page's next command with this prefix."""
+    def take(self, page: str, prefix: str, suffix: str = "") -> str:
+        """The page's next command with this prefix and suffix."""
         for command in self.left[page]:
-            if command.startswith(prefix):
+            if command.startswith(prefix) and command.endswith(suffix):
                 self.left[page].remove(command)
                 return command
         raise LookupError(f"docs/{page} has no further command that begins with `{prefix}`")

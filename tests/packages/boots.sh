@@ -23,11 +23,13 @@ serves_and_remembers() {
 }
 
 installed() {
+    # As `userdel` leaves it on some systems.
+    groupadd --system raftcached
     typed install "sudo apt install"
     # Nothing runs before the operator has edited the options.
     [ "$(systemctl is-enabled raftcached)" = disabled ]
     as_user "raftcached secret"
-    install -o raftcached -m 600 node.secret /etc/raftcached
+    typed manual-setup "sudo install -o raftcached -m 600 node"
     sed -i -e 's/^join = .*/join = ["n1.test:21211"]/' -e '$a peer-listen = "n1.test:21211"' "$config"
     # A disk that is mounted only when /disk/lower is there, and is full soon. systemd 257 creates
     # the other two folders at each attempt.
@@ -190,7 +192,10 @@ node_crashes() {
         soon restarted "$crash"
     done
     serves_and_remembers
+    # Minimal systems have no procps.
+    mv /usr/bin/kill /tmp
     systemctl reload raftcached
+    mv /tmp/kill /usr/bin
     serves_and_remembers
 }
 
@@ -254,7 +259,7 @@ two_nodes_join() {
             "data-dir = \"/var/lib/raftcached-n$node\"" > "/etc/raftcached/n$node.toml"
     done
     sed -i 's/^join = .*/join = ["n1.test:21211", "n1.test:22212", "n1.test:22213"]/' "$config"
-    typed install "sudo systemctl enable"
+    typed manual-setup "sudo systemctl enable"
     [ "$(systemctl is-enabled raftcached)" = enabled ]
     serves_and_remembers
     systemctl start raftcached-n{2,3}
@@ -318,8 +323,8 @@ agent_is_restarted() {
     local client restart reply
     sed -i -e 's/_CLUSTER=.*/_CLUSTER=n1.test:21211/' -e 's/^#RAFTCACHED_PORT/RAFTCACHED_PORT/' \
         /etc/raftcached/agent.env
-    typed agents "sudo install -o"
-    typed agents "sudo systemctl enable --now raftcached-agent"
+    typed manual-setup "sudo install -o raftcached -m 600 agent"
+    typed manual-setup "sudo systemctl enable --now raftcached-agent"
     soon store count 0 11210
     exec {client}<> /dev/tcp/127.0.0.1/11210
     (set +x; while [ ! -e /tmp/restarted ]; do has kept 11210 > /dev/null || exit 1; done) &

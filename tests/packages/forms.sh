@@ -20,7 +20,8 @@ install_deb() { typed install "sudo apt install"; }
 install_archive() {
     local prefix
     as_user "tar -xf target/packages/*.tar.gz --strip-components 1"
-    for prefix in cp useradd "install -d" "install -m"; do typed install "sudo $prefix"; done
+    typed install "sudo cp"
+    for prefix in useradd "install -d" "install -m"; do typed manual-setup "sudo $prefix"; done
     cp share/raftcached/needrestart.conf /etc/needrestart/conf.d/raftcached.conf
 }
 
@@ -62,10 +63,6 @@ installed() {
 
 generated() {
     local folder=/usr/local/lib/systemd/system
-    raftcached gen systemd-node | diff - "$folder/raftcached.service"
-    raftcached gen systemd-node-retry | diff - "$folder/raftcached-retry.service"
-    raftcached gen systemd-agent-retry | diff - "$folder/raftcached-agent-retry.service"
-    raftcached gen systemd-wanted | diff - "$folder/raftcached-wanted@.target"
     raftcached gen systemd | diff -I ^Environment - "$folder/raftcached-agent.service"
 }
 
@@ -188,7 +185,7 @@ play "$form: a backup without its admin address fails" address_is_missing
 play "$form: an instance keeps connections, and retries failed starts" instance_recovers
 play "$form: neither an upgrade nor needrestart restarts a service" upgraded
 if [ "$form" = archive ]; then
-    play "$form: gen prints the same units" generated
+    play "$form: gen prints the same unit" generated
     play "$form: the manual's schedule replaces that of the package" rescheduled
 else
     play "$form: the removal stops all instances" removed

@@ -144,9 +144,9 @@ wait
 mkdir -p "$scratch"/home/{newer,target/packages}
 python3 tests/machines/shown.py packages > "$scratch/home/commands" || exit 1
 cp tests/packages/{boots.sh,cases.sh,connections.py,forms.sh} tests/shared/processes.py "$scratch/home"
-dist/units /usr/bin/raftcached "$scratch/home/units"
 # Compress little, because compression takes longer than the installation.
 DPKG_DEB_COMPRESSOR_LEVEL=1 check "the packages are built" build_packages
+"$program" setup units --program /usr/bin/raftcached "$scratch/home/units"
 check "newer packages are built" build_newer_packages
 check "the notices include bundled code" \
     zgrep -q "Daan Leijen" "$scratch/newer/usr/share/doc/raftcached/notices.gz"

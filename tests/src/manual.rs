@@ -24,6 +24,15 @@ impl Manual {
         Ok(Self { path: path.to_owned(), text: text.replace("\\\n", "") })
     }
 
+    /// The page whose commands start nodes and agents without systemd.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn by_hand() -> Result<Self> {
+        Self::read("docs/reference/manual-setup.md")
+    }
+
     /// The lines of all code blocks in `language`. Continued lines are joined.
     pub fn lines_in(&self, language: &str) -> Vec<String> {
         let blocks = self.text.split("```").skip(1).step_by(2);

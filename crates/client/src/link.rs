@@ -4,6 +4,7 @@ pub mod endings;
 pub mod explanation;
 mod listing;
 pub mod survey;
+pub mod visit;
 
 use std::io;
 use std::sync::Arc;

@@ -17,6 +17,7 @@ pub(crate) mod member;
 pub(crate) mod output;
 pub(crate) mod progress;
 pub(crate) mod server;
+pub(crate) mod setup;
 pub(crate) mod several;
 pub(crate) mod status;
 pub(crate) mod top;

@@ -29,7 +29,7 @@ use crate::commands::cli::{Cli, CliCommand};
 use crate::commands::drop_in::Invocation;
 use crate::commands::{
     agent, bench, cert, convert, dev, drain, drop_in, explain, generate, health, member, server,
-    several, status, top, transfer,
+    setup, several, status, top, transfer,
 };
 use crate::config::options::Options;
 use crate::config::secrets;
@@ -96,6 +96,7 @@ fn run_command() -> ExitCode {
         CliCommand::Server(options) => {
             check_words(&options).and_then(|()| server::run(Options { as_memcached, ..options }))
         }
+        CliCommand::Setup(command) => setup::run(&command),
         CliCommand::Status(options) => status::run(&options).map_err(Failure::from),
         CliCommand::Top(options) => top::run(&options).map_err(Failure::from),
         CliCommand::Explain(options) => explain::run(&options).map_err(Failure::from),

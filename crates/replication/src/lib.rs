@@ -56,6 +56,7 @@ mod words;
 pub use client::agent::{Agent, AgentConfig};
 pub use client::link::NoStatus;
 pub use client::link::explanation::{Explanation, KeyEvent, KeyState};
+pub use client::link::visit::{Unvisited, Visited, visit};
 pub use client::read::fetcher::Fetched;
 pub use client::route::reads::Prefetched;
 pub use client::route::writes::RoutedProposal;

@@ -72,7 +72,7 @@ impl Site {
     }
 
     fn command(&self, part: &str) -> Result<String> {
-        let command = Manual::read("README.md")?.command(part)?;
+        let command = Manual::by_hand()?.command(part)?;
         let group = format!("{}:21211", Self::GROUP_NAME);
         substitute(&command, Self::PEERS, if self.is_group { &group } else { Self::PEERS })
     }
@@ -83,10 +83,10 @@ impl Bed {
     ///
     /// # Errors
     ///
-    /// As [`Self::start`], and when README lacks a command.
+    /// As [`Self::start`], and when the manual lacks a command.
     pub fn start_site(binary: &Path, site: &Site) -> Result<Self> {
         let mut bed = Self::install_machines(binary, site)?;
-        bed.create_secrets(&Manual::read("README.md")?.command("raftcached secret")?, ".")?;
+        bed.create_secrets(&Manual::by_hand()?.command("raftcached secret")?, ".")?;
         let voters: Vec<_> = (0..CLUSTER_SIZE).collect();
         bed.point_name(Site::GROUP_NAME, &voters);
         let syncs = SlowSyncs::build(bed.nodes.dir(), "syncs")?;

@@ -37,7 +37,7 @@ fn an_agent_serves_although_the_first_address_of_a_name_drops_packets() -> Resul
         bed.hosts.set_link((0..3).find(is_first).with_context(|| listed.clone())?, Link::CUT)?;
         users.wait_pages(PAGES)?;
 
-        let command = Manual::read("README.md")?.command("raftcached agent")?;
+        let command = Manual::by_hand()?.command("raftcached agent")?;
         let command = command.replace(Site::PEERS, &format!("{}:21211", Site::GROUP_NAME));
         let began = Instant::now();
         let agent = shell.start(&format!("{command} --name new -p 11210"))?;

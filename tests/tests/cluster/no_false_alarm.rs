@@ -108,7 +108,7 @@ impl Run<'_> {
     /// Half of the agents live long enough to try new connections by themselves.
     fn host_agent(&self, application: usize, rng: &mut Rng) -> Result<()> {
         let name = format!("guest{}", rng.below(1_000_000));
-        let command = Manual::read("README.md")?.command("raftcached agent")?;
+        let command = Manual::by_hand()?.command("raftcached agent")?;
         let shell = self.bed.shell(self.bed.host_of(application))?;
         let mut agent = shell.start(&format!("{command} --name {name} -p 11210"))?;
         let life_ms_max = rng.pick(&[5000, 90_000]);

@@ -2,7 +2,7 @@
 //!
 //! A pair is the test `procedures::PROCEDURE::TROUBLE`. [`check`] states when it passes.
 //!
-//! The site is installed with README's commands. It has host names from two name servers, secrets,
+//! The site is installed with the manual's commands. It has host names from two name servers, secrets,
 //! the planned disks as tmpfs, two agents, a balancer, and a small, full cache. After the
 //! procedure, new cache entries arrive, and all users come back.
 //!

@@ -17,18 +17,32 @@ const RUN_ELSEWHERE: &[(&str, &str)] = &[
     ("cargo build --profile dist --package raftcached", "tests/machines/developers.py"),
     ("docker compose up -d", "tests/docker/run.sh"),
     ("docker compose -f docs/examples/tomcats/compose.yml up -d", "tests/docker/run.sh"),
+    ("sudo raftcached setup new n1.example n2.example n3.example", "tests/machines/setup.py"),
+    (
+        "ssh n1.example sudo cat /etc/raftcached/node.secret | sudo raftcached setup node \
+         n1.example n2.example n3.example",
+        "tests/machines/setup.py",
+    ),
+    (
+        "ssh n1.example sudo cat /etc/raftcached/agent.secret | sudo raftcached setup agent \
+         n1.example n2.example n3.example",
+        "tests/machines/setup.py",
+    ),
     // `tests/quick` runs this test, so calling it here would recurse.
     ("tests/quick", "tests/quick"),
 ];
 
 /// Method: the commands of all `sh` blocks are run from top to bottom, in a directory of their own
-/// and with the binary under test. A command that nothing here can run fails the test.
+/// and with the binary under test. A command that nothing here can run fails the test. `setup` needs
+/// root and systemd, so the commands that run the processes by hand take its place.
 #[test]
 #[ignore = "run by tests/run"]
 fn every_command_works() -> Result<()> {
     let _alone = alone();
     let text = read("README.md")?;
-    let commands = commands(&text);
+    let by_hand = read("docs/reference/manual-setup.md")?;
+    let by_hand = by_hand.split("\n## ").nth(1).context("the first chapter of the manual steps")?;
+    let commands = [commands(&text), commands(by_hand)].concat();
     for (command, runner) in RUN_ELSEWHERE {
         ensure!(commands.iter().any(|known| known == command), "README.md has no `{command}`");
         ensure!(root().join(runner).is_file(), "{runner} runs `{command}`, but does not exist");
@@ -294,7 +308,8 @@ fn commands(text: &str) -> Vec<String> {
     let blocks = blocks(text, "sh").into_iter().map(|lines| lines.join("\n").replace("\\\n", " "));
     let mut commands = Vec::new();
     for block in blocks {
-        let lines = block.lines().map(|line| line.split(" #").next().unwrap_or_default());
+        let lines = block.lines().filter(|line| !line.starts_with('#'));
+        let lines = lines.map(|line| line.split(" #").next().unwrap_or_default());
         let words = lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
         commands.extend(words.filter(|line| !line.is_empty()));
     }

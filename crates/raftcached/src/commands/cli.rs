@@ -9,6 +9,7 @@ use crate::commands::bench::BenchOptions;
 use crate::commands::explain::ExplainOptions;
 use crate::commands::member::MemberOptions;
 use crate::commands::member::resize::{ResizeOptions, ShardCommand};
+use crate::commands::setup::SetupCommand;
 use crate::commands::status::StatusOptions;
 use crate::commands::top::TopOptions;
 use crate::commands::transfer::{BackupOptions, DeleteOptions, ImportOptions, RestoreOptions};
@@ -20,6 +21,7 @@ use crate::config::values::{HostPort, HostPorts, Respawn, host_without_port};
 /// A replicated, highly available memcached, built on Raft.
 #[derive(Debug, Parser)]
 #[command(version, propagate_version = true, help_template = ONE_SCREEN, max_term_width = 100)]
+#[command(disable_help_subcommand = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: CliCommand,
@@ -46,6 +48,14 @@ pub(crate) enum CliCommand {
     /// Nodes n1, n2 and n3 serve clients on PORT, PORT+1 and PORT+2. Their peer ports are 10000
     /// higher, and their admin ports 20000. Ctrl-C or SIGTERM stops all three.
     Dev(DevOptions),
+    /// Turn this machine into a node or an application host
+    ///
+    /// Writes the configuration, starts the services, and waits until they serve. It needs root and
+    /// systemd, is safe to repeat, and never overwrites a secret, a changed configuration or data.
+    /// Exit status: 0 done, also if a new cluster waits for its other machines, 1 failed, 2 usage, 4
+    /// refused before any change.
+    #[command(subcommand)]
+    Setup(SetupCommand),
     /// Run one node (the default command)
     ///
     /// Accepts memcached's options; the word `server` is optional. Without cluster options, the
@@ -211,7 +221,7 @@ pub(crate) struct AgentOptions {
 
 /// The subcommands that the manual describes.
 pub(crate) fn subcommands(command: &clap::Command) -> impl Iterator<Item = &clap::Command> {
-    command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help")
+    command.get_subcommands().filter(|it| !it.is_hide_set())
 }
 
 /// Adapts an option to the help of `agent`: rewords it, or hides it if it applies only to nodes.
@@ -461,14 +471,6 @@ pub(crate) enum Generated {
     Haproxy,
     /// A systemd unit for an agent
     Systemd,
-    /// A systemd unit for a node
-    SystemdNode,
-    /// raftcached-retry.service, which the unit of a node uses
-    SystemdNodeRetry,
-    /// raftcached-agent-retry.service, which the unit of an agent uses
-    SystemdAgentRetry,
-    /// raftcached-wanted@.target, which both units use
-    SystemdWanted,
     /// Three nodes with Docker Compose
     Compose,
     /// The manual page

@@ -41,6 +41,12 @@ impl Invocation {
         let first = words.get(1).map(|word| word.to_string_lossy().into_owned());
         let has_command = match first.as_deref() {
             Some("-h") => return Self::Help,
+            // As a command of its own, `help` would push the list of commands off the screen.
+            Some("help") => {
+                words.remove(1);
+                words.push("--help".into());
+                return Self::Command(words);
+            }
             Some("-V" | "--version" | "--help") => return Self::Command(words),
             Some("server" | "agent") => true,
             Some(word) if !word.starts_with('-') && !is_named => return Self::Command(words),

@@ -18,14 +18,6 @@ use crate::commands::status;
 use crate::config::values::HostPort;
 use crate::streams::{print_error, print_line};
 
-/// A systemd unit of the packages, for a program that was installed without a package.
-macro_rules! unit {
-    ($file:literal) => {
-        include_str!(concat!("../../../../dist/debian/", $file))
-            .replace("/usr/bin/raftcached", "/usr/local/bin/raftcached")
-    };
-}
-
 /// Prints the requested configuration, manual page or completions.
 ///
 /// # Errors
@@ -35,10 +27,6 @@ pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
     let text = match (options.what, options.redis) {
         (Generated::Haproxy, false) => haproxy(&ask(options)?)?,
         (Generated::Systemd, false) => systemd(&ask(options)?),
-        (Generated::SystemdNode, false) => unit!("raftcached.service"),
-        (Generated::SystemdNodeRetry, false) => unit!("raftcached-retry.service"),
-        (Generated::SystemdAgentRetry, false) => unit!("raftcached-agent-retry.service"),
-        (Generated::SystemdWanted, false) => unit!("raftcached-wanted@.target"),
         (Generated::Compose, false) => include_str!("../../../../docker-compose.yml").to_owned(),
         (Generated::Compose, true) => {
             include_str!("../../../../docker-compose.redis.yml").to_owned()
@@ -136,7 +124,8 @@ fn systemd(cluster: &ClusterStatus) -> String {
          Environment=RAFTCACHED_SECRET_FILE=/etc/raftcached/agent.secret",
         peers.join(",")
     );
-    unit!("raftcached-agent.service")
+    include_str!("../../../../dist/debian/raftcached-agent.service")
+        .replace("/usr/bin/raftcached", "/usr/local/bin/raftcached")
         .replace("EnvironmentFile=/etc/raftcached/agent.env", &variables)
 }
 

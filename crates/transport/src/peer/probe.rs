@@ -114,7 +114,7 @@ impl Net for ProbeNet {
 
 const ATTEMPTS: u32 = 4;
 /// Selects the short status for agents, and leaves the agent's last report in place.
-const NO_REPORT: &str = "null";
+pub const NO_REPORT: &str = "null";
 
 #[cfg(test)]
 mod tests {

@@ -38,6 +38,11 @@ pub fn is_gone(status: &Status) -> bool {
     }
 }
 
+/// Whether the machine at the other end reports that nothing listens at the address.
+pub fn is_refused(status: &Status) -> bool {
+    io_cause(status).is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
 fn io_cause(status: &Status) -> Option<&io::Error> {
     let mut cause = status.source();
     while let Some(error) = cause {

@@ -158,7 +158,7 @@ pub(super) fn take_agents_over(operator: &Operator<'_>, command: &str) -> Result
 }
 
 pub(super) fn plain_agent() -> Result<String> {
-    Manual::read("README.md")?.command("raftcached agent")
+    Manual::by_hand()?.command("raftcached agent")
 }
 
 pub(super) const SPARES: Range<usize> = 3..6;

@@ -53,10 +53,6 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
         | Generated::Haproxy
         | Generated::Man
         | Generated::Systemd
-        | Generated::SystemdAgentRetry
-        | Generated::SystemdNode
-        | Generated::SystemdNodeRetry
-        | Generated::SystemdWanted
         | Generated::Zsh => ("", &[], &[]),
     }
 }

@@ -129,7 +129,8 @@ impl Access {
                 return Ok((admin, Route::Operator(socket.name)));
             }
             let admin = HostPort::new(LOOPBACK, CLIENT_PORT + ADMIN_PORT_OFFSET);
-            if let Some(socket) = OperatorSocket::ask(&admin).ok().filter(|it| it.is_default()) {
+            let is_meant = |it: &OperatorSocket| it.is_default() || it.is_behind_default_agent();
+            if let Some(socket) = OperatorSocket::ask(&admin).ok().filter(is_meant) {
                 return Ok((admin, Route::Operator(socket.name)));
             }
         }
@@ -182,6 +183,12 @@ impl OperatorSocket {
         let could_be = self.clients.is_empty() || on_port.clone().next().is_some();
         on_port.any(|address| *address == default || address.ip().is_unspecified())
             || could_be && TcpStream::connect_timeout(&default, ASK_WITHIN).is_err()
+    }
+
+    /// Whether this node leaves the default client address to its agent, as after `setup`.
+    fn is_behind_default_agent(&self) -> bool {
+        let agent = HostPort::new(LOOPBACK, CLIENT_PORT + ADMIN_PORT_OFFSET - 1);
+        self.clients.is_empty() && Self::ask(&agent).is_ok_and(|agent| agent.is_default())
     }
 }
 

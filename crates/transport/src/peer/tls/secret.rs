@@ -34,18 +34,25 @@ impl Secrets {
     ///
     /// If the system has no random numbers.
     pub fn create() -> Result<Self, IssueError> {
-        let (authority, ca) = Authority::create("raftcached CA", None)?;
-        let agent = authority.issue(Owner::Agent("agent"), None)?;
+        let (_, ca) = Authority::create("raftcached CA", None)?;
+        Self::of_nodes(&[ca.certificate_pem(), ca.key_pem()].concat())
+    }
+
+    /// Issues a new secret for agents from `pem`, the sections of a secret of the nodes.
+    ///
+    /// # Errors
+    ///
+    /// If `pem` has no CA with its key.
+    pub fn of_nodes(pem: &str) -> Result<Self, IssueError> {
+        let authority = Authority::open(pem.as_bytes(), pem.as_bytes())?;
+        let own = authority.issue(Owner::Agent("agent"), None)?;
         // The comment also keeps a byte order mark away from the first PEM line.
-        let node =
-            ["# raftcached: the secret of the nodes\n", &ca.certificate_pem(), &ca.key_pem()];
-        let agent = [
-            "# raftcached: the secret of the agents\n",
-            &agent.certificate_pem(),
-            &agent.key_pem(),
-            &ca.certificate_pem(),
-        ];
-        Ok(Self { node: node.concat(), agent: agent.concat() })
+        let node = format!("# raftcached: the secret of the nodes\n{pem}");
+        let mut agent = "# raftcached: the secret of the agents\n".to_owned();
+        agent.extend([own.certificate_pem(), own.key_pem()]);
+        let certificates = pem.split(BEGIN).filter(|section| section.starts_with("CERTIFICATE-"));
+        agent.extend(certificates.flat_map(|section| [BEGIN, section]));
+        Ok(Self { node, agent })
     }
 }
 
@@ -80,6 +87,8 @@ pub(super) fn open(secret: &[u8], name: Option<&str>) -> Result<Opened, BadFile>
     }
 }
 
+const BEGIN: &str = "-----BEGIN ";
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -94,6 +103,16 @@ mod tests {
         assert_eq!(shared.roots, n1.roots);
         let ca_key = node.split("PRIVATE KEY-----").nth(1).unwrap();
         assert!(!agent.contains(ca_key));
+    }
+
+    #[test]
+    fn during_a_rotation_a_new_secret_for_agents_has_both_cas_and_neither_key() {
+        let both = [Secrets::create().unwrap().node, Secrets::create().unwrap().node].concat();
+        let Secrets { agent, .. } =
+            Secrets::of_nodes(&pem_text::restore(both.as_bytes()).unwrap()).unwrap();
+        let roots = |text: &str, name| open(text.as_bytes(), name).unwrap().roots;
+        assert_eq!(roots(&agent, None), roots(&both, Some("n1")));
+        assert_eq!(agent.matches("BEGIN PRIVATE KEY").count(), 1);
     }
 
     #[test]
