@@ -34,6 +34,8 @@ CHANGES = {
     r"FUZZ_SECONDS=\d+": "FUZZ_SECONDS=1",
     # The stage bench runs every part.
     r"/cluster-benches( --quick)?$": "/cluster-benches --quick --part failover",
+    # The stages *:table run every situation.
+    r"^tests/libraries/run\.sh[ a-z]*$": r"\g<0> --only logout",
     r"(--control|OLDER_BUILD)$": r"\1 --quick",
     r"--seconds \d+ --rounds \d+": "--seconds 1 --rounds 1",
     r"OLDER_BUILD": "target/dist/raftcached",

@@ -24,7 +24,7 @@ INSTALL = {
 
 def attempt(machine: Server, line: str, secret: str = "") -> tuple[int, str]:
     """The exit status and the output of a line, whose standard input is `secret`."""
-    words = machine.words(f"export PATH=~/{CARGO_BIN}:$PATH && {line} 2>&1", OWNER)
+    words = machine.words(f"exec 2>&1; export PATH=~/{CARGO_BIN}:$PATH; {line}", OWNER)
     done = subprocess.run(
         words, input=secret, stdout=subprocess.PIPE, text=True, timeout=DEADLINE_S, check=False
     )

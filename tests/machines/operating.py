@@ -261,10 +261,16 @@ class Operator:
 
     def delete_by_prefix(self) -> None:
         sessions = ["memc.sess.key.a", ":1:django.contrib.sessions.cachea"]
+        page = "operating/delete-by-prefix.md"
         for key in [*sessions, "memc.sess.key.lock.a", ":1:page"]:
             self.store("shop", key)
         for said in ("1 items would be deleted", "1 items deleted", "1 items deleted"):
-            self.until("shop", self.pages.take("operating/delete-by-prefix.md", "sudo "), said)
+            self.until("shop", self.pages.take(page, "sudo raftcached delete --prefix"), said)
+        self.store("shop", "page")
+        self.until("shop", self.pages.take(page, "sudo raftcached delete --all"), "deleted")
+        self.ask("shop", "mg page", "EN")
+        # Later steps look for this item, which is no session by its name.
+        self.store("shop", "session")
         for key in sessions:
             self.find("shop", key)
             self.ask("shop", f"delete {key}", "DELETED")

@@ -173,7 +173,7 @@ class Mistakes:
         self.harmless("n2", NODE.split(" | ")[1], 0, WHOLE)
         self.harmless("n1", f"{NEW} -m 64", REFUSED, "another memory-limit")
         self.harmless("n3", f"{NODE.split(' | ')[1]} < node.secret", REFUSED, "overwrites none")
-        self.harmless("n3", "sudo raftcached setup new n3", REFUSED, "names other nodes")
+        self.harmless("n3", "sudo raftcached setup new shop.example", REFUSED, "names other nodes")
 
     def a_secret_is_pasted(self) -> None:
         line, secret = through_ssh(list(self.machines.values()), AGENT)
