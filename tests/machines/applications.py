@@ -168,7 +168,7 @@ class Applications:
     def no_drain_crosses(self) -> None:
         pids = "sudo systemctl show --property MainPID --value raftcached raftcached@blog"
         plain = commands("Nodes", "docs/operating/upgrade.md")[1]
-        assert "several clusters" in self.n1.type(f"{plain} || true")
+        assert "several clusters" in self.n1.type(f"({plain}) 2>&1 || true")
         named = plain.replace("drain", "drain --admin 127.0.0.1:31211")
         restarts = (named, *self.chapter("Operate it"))
         for own, line in enumerate(restarts):
