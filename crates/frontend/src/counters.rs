@@ -61,6 +61,8 @@ counters! {
     cmd_set,
     /// Keys touched, by `touch` or `gat`.
     cmd_touch,
+    /// Keys that count both as read and as touched.
+    cmd_touching_get,
     /// Times that a connection let others run before it had used up its input.
     conn_yields,
     /// `decr` of an item.
@@ -107,6 +109,16 @@ counters! {
     touch_misses,
     /// Operations answered with "unavailable".
     unavailable,
+}
+
+impl Totals {
+    /// Touches, deletes, increments and decrements: the commands for a key that are neither in
+    /// `cmd_get` nor in `cmd_set`.
+    pub fn other_commands(&self) -> u64 {
+        let touches = self.cmd_touch.saturating_sub(self.cmd_touching_get);
+        let arithmetic = self.incr_hits + self.incr_misses + self.decr_hits + self.decr_misses;
+        touches + arithmetic + self.delete_hits + self.delete_misses
+    }
 }
 
 /// The counters of all threads, and their values at the last `stats reset`.

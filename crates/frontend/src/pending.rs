@@ -377,6 +377,7 @@ where
     ) {
         counters.cmd_get.add(1);
         counters.cmd_touch.add(1);
+        counters.cmd_touching_get.add(1);
         match result {
             Ok(Outcome::Value(item)) if is_wrong_type(&item, reply_to) => {
                 reply_to.error(WRONG_TYPE, output.bytes());

@@ -90,7 +90,11 @@ impl Duties {
                 failure_detector::prepare_election(&self.members.replica, &view);
             }
             self.members.replica.allow_elections(self.may_stand(&view));
-            lease::renew(&self.members.replica, &view, now);
+            let proof = lease::renew(&self.members.replica, &view, now);
+            if let (Some(at), Some(leader)) = (proof, view.leader().and_then(|id| view.member(id)))
+            {
+                self.members.interruptions.note(&leader.name, at, timing.leader_gone());
+            }
             leading.catch_ups.watch_commits(&view);
             leading.catch_ups.pace_writers(&view, self.members.replica.log.appended());
             self.looks.notify();

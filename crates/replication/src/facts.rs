@@ -22,6 +22,7 @@ use client::agent::report::RefusedCommands;
 use engine::{Reserves, Settings};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use transport::pb;
 
 use self::agents::Agents;
 use self::readiness::Readiness;
@@ -79,9 +80,9 @@ pub(crate) struct Clients {
     pub(crate) refused: Box<dyn Fn() -> RefusedCommands + Send + Sync>,
 }
 
-/// The clients of one node. All figures except `connections` only grow, until a restart or
-/// `stats reset`.
+/// The clients of one node. The counts of requests only grow, until a restart or `stats reset`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ClientFigures {
     /// Open connections.
     pub connections: u64,
@@ -91,6 +92,35 @@ pub struct ClientFigures {
     pub hits: u64,
     /// Storage commands.
     pub sets: u64,
+    /// Touches, deletes, increments and decrements.
+    pub others: u64,
+    /// The median latency of the last five to ten seconds, in microseconds; 0 without requests.
+    pub latency_us_p50: u64,
+    /// The 99th percentile of the same.
+    pub latency_us_p99: u64,
+}
+
+impl From<ClientFigures> for pb::ClientFigures {
+    fn from(it: ClientFigures) -> Self {
+        let ClientFigures { connections, gets, hits, sets, others, latency_us_p50, latency_us_p99 } =
+            it;
+        Self { connections, gets, hits, sets, others, latency_us_p50, latency_us_p99 }
+    }
+}
+
+impl From<pb::ClientFigures> for ClientFigures {
+    fn from(it: pb::ClientFigures) -> Self {
+        let pb::ClientFigures {
+            connections,
+            gets,
+            hits,
+            sets,
+            others,
+            latency_us_p50,
+            latency_us_p99,
+        } = it;
+        Self { connections, gets, hits, sets, others, latency_us_p50, latency_us_p99 }
+    }
 }
 
 impl NodeFacts {

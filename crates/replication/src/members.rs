@@ -24,9 +24,11 @@ pub(crate) mod error;
 pub(crate) mod fitness;
 mod founder;
 pub(crate) mod heard;
+pub(crate) mod interruptions;
 pub(crate) mod invitation;
 pub(crate) mod join;
 mod links;
+pub(crate) mod lost_quorum;
 pub(crate) mod new_addresses;
 pub(crate) mod old_nodes;
 pub(crate) mod plan;
@@ -42,6 +44,7 @@ pub(crate) mod successor;
 pub(crate) mod transfer;
 
 use absent::AbsentMembers;
+use interruptions::Interruptions;
 use invitation::JoinState;
 use priority::Priority;
 use senders::Senders;
@@ -71,6 +74,7 @@ pub(crate) struct Members {
     pub(crate) stops: Stops,
     pub(crate) senders: Senders,
     pub(crate) priority: Priority,
+    pub(crate) interruptions: Interruptions,
     rules: VoterRules,
     changing: AtomicBool,
 }
@@ -88,6 +92,7 @@ impl Members {
             stops,
             senders,
             priority,
+            interruptions: Interruptions::default(),
             rules,
             changing,
         }

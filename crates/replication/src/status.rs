@@ -2,9 +2,11 @@
 //!
 //! This folder only presents: it has no state, and nothing that decides may use it.
 
+mod advice;
 mod agents;
 mod collect;
 mod endpoints;
+mod events;
 mod keys;
 mod last_seen;
 mod log;
@@ -22,6 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use agents::{AgentTrouble, SilentAgent};
 pub use client::agent::report::{AgentStatus, Rates, RefusedCommands, TlsStatus};
 pub(crate) use collect::no_status;
+pub use events::Event;
 pub use keys::{HolderStatus, KeysStatus, MoveStatus};
 pub(crate) use log::StatusLog;
 pub use reserves::ReserveStatus;
@@ -48,6 +51,13 @@ pub struct ClusterStatus {
     /// Further hints for an operator, with what to do: a sentence or two each.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// The notes which say that many users were logged out. They change neither the verdict nor an
+    /// exit status.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The failovers, outages and mass logouts of the last 15 minutes, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<Event>,
     /// Whether a majority of the voters is reachable and has a leader.
     pub quorum: bool,
     /// How many voters may stop now, whichever they are, without an outage.
@@ -141,6 +151,9 @@ pub struct Downtime {
     pub cause: String,
     /// Seconds since its last reply; `None` if that is not known.
     pub seconds: Option<u64>,
+    /// Whether the node runs again, but without its items, and so has lost its vote.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_empty: bool,
 }
 
 /// The figure in which a node is far behind the others.
@@ -167,7 +180,7 @@ pub struct ShardStatus {
     pub leader: Option<String>,
     /// Log index up to which entries are committed.
     pub commit: u64,
-    /// Milliseconds without a leader before the current leader; 0 for the first leader.
+    /// Milliseconds without a leader before the current leader; 0 if that one does not know.
     #[serde(default)]
     pub gap_ms: u64,
     /// Why a node with a higher `--leader-priority` than the leader does not lead.

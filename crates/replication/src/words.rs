@@ -1,6 +1,7 @@
 //! Figures and names as messages to operators spell them.
 
 use engine::{ALL_PPM, Gap};
+use transport::peer::member::Member;
 
 /// Stands for the prefix of the session reserve. No [`prefix_text`] has a space.
 pub(crate) const SESSION_KEYS: &str = "session keys";
@@ -39,6 +40,20 @@ pub(crate) fn gap_text(gap: Gap) -> &'static str {
         Gap::Resized => "the memory limit changed",
         Gap::Overflow => "earlier removals no longer fit",
     }
+}
+
+/// The command line that sends `subcommand` to `node`, also on a machine with several clusters.
+pub(crate) fn command(node: &Member, subcommand: &str) -> String {
+    // For the subcommands of `shard`, `--cluster` names peer addresses.
+    let option = if subcommand.starts_with("member ") { "--cluster" } else { "--admin" };
+    format!("raftcached {subcommand} {option} {}", node.admin)
+}
+
+/// As [`command`], with the place, because a node takes changes only from its own machine. The
+/// command follows a colon, and must end its sentence or precede a semicolon: by these marks,
+/// `status` and the console keep it in one piece.
+pub(crate) fn command_on(node: &Member, subcommand: &str) -> String {
+    format!("on the machine of {}: {}", node.name, command(node, subcommand))
 }
 
 /// The first of `names`, and the number of the others.

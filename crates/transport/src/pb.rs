@@ -1197,13 +1197,20 @@ pub struct Limits {
 pub struct ClientFigures {
     #[prost(uint64, tag = "1")]
     pub connections: u64,
-    /// `gets`, `hits` and `sets` only grow, until a restart or `stats reset`.
+    /// `gets`, `hits`, `sets` and `others` only grow, until a restart or `stats reset`.
     #[prost(uint64, tag = "2")]
     pub gets: u64,
     #[prost(uint64, tag = "3")]
     pub hits: u64,
     #[prost(uint64, tag = "4")]
     pub sets: u64,
+    #[prost(uint64, tag = "5")]
+    pub others: u64,
+    /// Of the last five to ten seconds; 0 without requests, or if unknown.
+    #[prost(uint64, tag = "6")]
+    pub latency_us_p50: u64,
+    #[prost(uint64, tag = "7")]
+    pub latency_us_p99: u64,
 }
 /// A part of the keys, which several clusters share.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -195,14 +195,11 @@ fn a_survivor_begins_again() -> Result<()> {
 
     let verdict = |via: usize| -> Result<String> { Ok(fleet.status(via)?.verdict) };
     let command = format!("member recover --from n1 --cluster 127.0.0.1:{}", fleet.admin_port(0));
-    // Only the survivor can advise recovery; the other nodes refer to the survivor.
-    let ask = format!("raftcached status --cluster 127.0.0.1:{}", fleet.admin_port(0));
     for via in 0..3 {
         wait_for("the way out in the verdict", SOON, || {
             let verdict = verdict(via)?;
-            let way_out = if via == 0 { &command } else { &ask };
-            ensure!(verdict.starts_with("NO QUORUM") && verdict.contains(way_out), "{verdict}");
-            ensure!(via != 0 || verdict.contains("came back with empty memory"), "{verdict}");
+            ensure!(verdict.starts_with("NO QUORUM") && verdict.ends_with(&command), "{verdict}");
+            ensure!(verdict.contains("n2, n3 came back with empty memory"), "{verdict}");
             Ok(())
         })?;
     }

@@ -166,7 +166,11 @@ fn one_client_harms_the_others() -> Result<()> {
     page.check_status(&fleet, 0)?;
     wait_for("n2 to be first", SOON, || {
         let shown = page.run(&fleet, 0)?;
-        let first = shown.lines().nth(3).unwrap_or_default();
+        let first = shown
+            .lines()
+            .skip_while(|line| !line.starts_with("  node "))
+            .nth(1)
+            .unwrap_or_default();
         ensure!(first.trim_start().starts_with("n2 "), "{shown}");
         Ok(())
     })?;

@@ -61,7 +61,9 @@ fn top_outlives_its_node_and_keeps_it_in_view() -> Result<()> {
     shows("\nn1: down for ")?;
     let status = fleet.run(&format!("status --admin 127.0.0.1:{}", fleet.admin_port(1)))?;
     status.check(1, " s: connection refused\n")?;
-    ensure!(status.text.lines().all(|line| line.len() <= 80), "{}", status.text);
+    // Only a terminal gets sentences in several lines, so this checks the tables.
+    let mut tables = status.text.lines().filter(|line| line.starts_with(' '));
+    ensure!(tables.all(|line| line.len() <= 80), "{}", status.text);
     fleet.finish()
 }
 

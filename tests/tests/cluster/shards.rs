@@ -217,7 +217,7 @@ fn three_clusters_have_one_status_and_shares_that_follow_their_memory() -> Resul
     c.fleet.kill_all()?;
     c.options = "-m 64".to_owned();
     c.launch()?;
-    a.wait_status(0, "run raftcached shard rebalance")?;
+    a.wait_status(0, ": raftcached shard rebalance --admin ")?;
     a.run("shard rebalance", &[])?.check(0, "50.0 % of the keys now, 33.3 % afterwards")?;
     sessions.check(c.port(), 0)?;
 

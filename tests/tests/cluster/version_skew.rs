@@ -54,7 +54,7 @@ fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
     replace(&cluster, 2, &new)?;
     all().try_for_each(|node| wait_reply(node, "first type raftcached member finish-upgrade"))?;
     let status = http::get(cluster.admin_port(1), "/v1/status")?.body;
-    ensure!(status.contains("type raftcached member finish-upgrade once all agents"), "{status}");
+    ensure!(status.contains(": raftcached member finish-upgrade --cluster "), "{status}");
 
     // An agent does not know which commands the nodes can read, so the leader must refuse.
     let agent = Agent::start_as(&new, &cluster.peers(3), cluster.dir(), "")?;

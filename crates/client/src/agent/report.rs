@@ -144,6 +144,8 @@ pub struct Rates {
     pub hits: u64,
     /// Storage commands.
     pub sets: u64,
+    /// Touches, deletes, increments and decrements.
+    pub others: u64,
     /// Requests that got `SERVER_ERROR`, and connections that were refused.
     pub errors: u64,
 }

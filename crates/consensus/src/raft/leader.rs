@@ -43,10 +43,12 @@ pub async fn publish_leader(replica: Arc<Replica>, leader: watch::Sender<Leader>
                 .is_none_or(|(told_term, told_id, _)| (*told_term, *told_id) != (term, id))
         {
             let name = &member.name;
-            match told.filter(|(_, before, _)| id == view.id() && *before != id) {
-                Some((_, _, before)) => {
-                    let gap = replica.contact.heard().elapsed();
-                    replica.leading.set_gap(gap);
+            let before = told.filter(|(_, before, _)| id == view.id() && *before != id);
+            // A node that has restarted since its last leader does not know when that one ended.
+            let gap = before.as_ref().and(replica.contact.last_append()).map(|at| at.elapsed());
+            replica.leading.set_gap(gap);
+            match before.zip(gap) {
+                Some(((_, _, before), gap)) => {
                     let ms = gap.as_millis();
                     tracing::info!(
                         "{name} leads (term {term}), {ms} ms after the last message of {before}"

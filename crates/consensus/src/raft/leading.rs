@@ -60,14 +60,14 @@ impl Leading {
         self.announced.fetch_max(commit, Ordering::AcqRel);
     }
 
-    /// Milliseconds without a leader before this node led for the last time; 0 if it has never
-    /// followed another leader.
+    /// Milliseconds without a leader before this node led for the last time; 0 if it did not
+    /// follow another leader just before.
     pub fn gap_ms(&self) -> u64 {
         self.gap_ms.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_gap(&self, gap: Duration) {
-        let ms = u64::try_from(gap.as_millis()).unwrap_or(u64::MAX);
-        self.gap_ms.store(ms.max(1), Ordering::Relaxed);
+    pub(super) fn set_gap(&self, gap: Option<Duration>) {
+        let ms = |gap: Duration| u64::try_from(gap.as_millis()).unwrap_or(u64::MAX).max(1);
+        self.gap_ms.store(gap.map_or(0, ms), Ordering::Relaxed);
     }
 }

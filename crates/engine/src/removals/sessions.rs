@@ -37,6 +37,12 @@ pub struct MassLoss {
     pub count: u64,
     /// The most frequent of `Flushed`, `Evicted` and `Deleted`.
     pub cause: Cause,
+    /// The part of `count` that commands have removed.
+    pub deleted: u64,
+    /// The part of `count` that was evicted.
+    pub evicted: u64,
+    /// The part of `count` that was flushed.
+    pub flushed: u64,
 }
 
 /// The losses of up to one minute.
@@ -110,7 +116,8 @@ impl SessionEnds {
             && held.count.max(others) + count <= count * MASS_PARTS
             && self.last_mass_loss.is_none_or(gives_way)
         {
-            self.last_mass_loss = Some(MassLoss { at, count, cause: window.main_cause() });
+            let (Window { deleted, evicted, flushed, .. }, cause) = (*window, window.main_cause());
+            self.last_mass_loss = Some(MassLoss { at, count, cause, deleted, evicted, flushed });
         }
     }
 }

@@ -177,6 +177,7 @@ fn count_get(outcome: &Outcome, touches: bool, counters: &Counters) {
     counters.get_misses.add(1 - hit);
     if touches {
         counters.cmd_touch.add(1);
+        counters.cmd_touching_get.add(1);
         counters.touch_hits.add(hit);
         counters.touch_misses.add(1 - hit);
     }

@@ -153,6 +153,8 @@ mod tests {
             sessions: None,
             verdict: "OK: 2 voters, tolerates 1 failure".to_owned(),
             notes: vec!["There is something to do.".to_owned()],
+            warnings: Vec::new(),
+            events: Vec::new(),
             quorum: true,
             can_lose: 1,
             nodes: vec![node("n1", "leader"), node("n2", "follower")],

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::commands::layout::{Page, Screen, bytes, duration};
 use crate::commands::output::Output;
 use crate::commands::status;
-use crate::commands::status::text::{Shard, headlines, shards};
+use crate::commands::status::text::{Shard, headlines, shards, state};
 use crate::config::values::HostPort;
 use crate::streams::print_line;
 
@@ -70,6 +70,7 @@ struct Sample {
 struct Total {
     gets_per_s: f64,
     sets_per_s: f64,
+    others_per_s: f64,
     connections: u64,
 }
 
@@ -84,10 +85,14 @@ struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     shard: Option<String>,
     state: String,
+    #[serde(skip)]
+    shown_state: String,
     gets_per_s: f64,
     /// The share of gets that found an item; none without gets.
     hits_percent: Option<f64>,
     sets_per_s: f64,
+    /// Touches, deletes, increments and decrements.
+    others_per_s: f64,
     connections: u64,
     items: u64,
     bytes: u64,
@@ -219,15 +224,18 @@ impl Sample {
                 Sort::Clients => agent.connections,
             })
         });
-        let of_nodes = nodes.iter().map(|it| (it.gets_per_s, it.sets_per_s, it.connections));
-        let of_agents = agents
-            .iter()
-            .map(|it| (it.per_second.gets as f64, it.per_second.sets as f64, it.connections));
         let mut total = Total::default();
-        for (gets, sets, connections) in of_nodes.chain(of_agents) {
-            total.gets_per_s += gets;
-            total.sets_per_s += sets;
-            total.connections += connections;
+        for node in &nodes {
+            total.gets_per_s += node.gets_per_s;
+            total.sets_per_s += node.sets_per_s;
+            total.others_per_s += node.others_per_s;
+            total.connections += node.connections;
+        }
+        for agent in &agents {
+            total.gets_per_s += agent.per_second.gets as f64;
+            total.sets_per_s += agent.per_second.sets as f64;
+            total.others_per_s += agent.per_second.others as f64;
+            total.connections += agent.connections;
         }
         let (verdict, notes) = (now.verdict.clone(), now.notes.clone());
         Self { verdict, notes, headlines: headlines(now), nodes, agents, total }
@@ -240,7 +248,7 @@ impl Sample {
         sample.headlines = vec![format!("unhealthy for {time}: {error:#}")];
         sample.agents.clear();
         for row in &mut sample.nodes {
-            (row.state, row.behind) = ("unknown".to_owned(), None);
+            (row.shown_state, row.behind) = ("unknown".to_owned(), None);
         }
         sample
     }
@@ -275,23 +283,30 @@ impl Sample {
     }
 
     fn tables(&self, page: &mut Page) {
-        let head =
-            ["node", "state", "gets/s", "hits", "sets/s", "clients", "items", "memory", "behind"];
+        let head = [
+            "node", "state", "gets/s", "hits", "sets/s", "other/s", "clients", "items", "memory",
+            "behind",
+        ];
         page.table(head, self.nodes.iter().map(Row::cells).collect());
         if !self.agents.is_empty() {
-            let Total { gets_per_s: gets, sets_per_s: sets, connections } = self.total;
+            let Total { gets_per_s: gets, sets_per_s: sets, others_per_s: others, connections } =
+                self.total;
             let count = self.agents.len();
             page.lines.push(String::new());
             page.say(&format!(
-                "In all: {gets:.0} gets/s, {sets:.0} sets/s, {connections} clients. Agents: {count}."
+                "In all: {gets:.0} gets/s, {sets:.0} sets/s, {others:.0} other/s, \
+                 {connections} clients. Agents: {count}."
             ));
-            let head = ["agent", "gets/s", "sets/s", "clients", "errors", "p50", "p99", "address"];
+            let head = [
+                "agent", "gets/s", "sets/s", "other/s", "clients", "errors", "p50", "p99",
+                "address",
+            ];
             page.table_below(head, self.agents.iter().map(agent_cells).collect());
         }
     }
 }
 
-fn agent_cells(agent: &AgentStatus) -> [String; 8] {
+fn agent_cells(agent: &AgentStatus) -> [String; 9] {
     let figure =
         |count: u64| if agent.version.is_empty() { "-".to_owned() } else { count.to_string() };
     let latency = |us: u64| {
@@ -301,6 +316,7 @@ fn agent_cells(agent: &AgentStatus) -> [String; 8] {
         agent.name.clone(),
         figure(agent.per_second.gets),
         figure(agent.per_second.sets),
+        figure(agent.per_second.others),
         figure(agent.connections),
         figure(agent.total.errors),
         latency(agent.latency_us_p50),
@@ -331,9 +347,11 @@ impl Row {
             cluster: shard.holder.filter(|it| !it.is_own).map(|it| it.peers.join(",")),
             shard: shard.holder.map(|it| it.name.clone()),
             state: node.state.clone(),
+            shown_state: state(node).to_owned(),
             gets_per_s: gets / took.as_secs_f64(),
             hits_percent: (0.0 < gets).then(|| 100.0 * hits / gets),
             sets_per_s: grown(node.clients.sets, old.sets) / took.as_secs_f64(),
+            others_per_s: grown(node.clients.others, old.others) / took.as_secs_f64(),
             connections: node.clients.connections,
             items: node.items,
             bytes: node.bytes,
@@ -341,17 +359,18 @@ impl Row {
         }
     }
 
-    fn cells(&self) -> [String; 9] {
+    fn cells(&self) -> [String; 10] {
         let is_up = self.behind.is_some();
         let figure = |text: String| if is_up { text } else { "-".to_owned() };
         let hits = self.hits_percent.map_or_else(|| "-".to_owned(), |hits| format!("{hits:.1} %"));
         [
             // Nodes of different shards may have the same name.
             self.shard.as_ref().map_or(self.name.clone(), |it| format!("{} ({it})", self.name)),
-            self.state.clone(),
+            self.shown_state.clone(),
             figure(format!("{:.0}", self.gets_per_s)),
             hits,
             figure(format!("{:.0}", self.sets_per_s)),
+            figure(format!("{:.0}", self.others_per_s)),
             figure(self.connections.to_string()),
             figure(self.items.to_string()),
             figure(bytes(self.bytes)),
@@ -376,7 +395,13 @@ mod tests {
             id: name.to_owned(),
             state: if name == "n3" { "down" } else { "follower" }.to_owned(),
             items: 7,
-            clients: ClientFigures { connections: 1, gets, hits: gets / 2, sets: 0 },
+            clients: ClientFigures {
+                connections: 1,
+                gets,
+                hits: gets / 2,
+                others: gets / 10,
+                ..Default::default()
+            },
             ..NodeStatus::default()
         };
         let replica = |node: &str, applied| {
@@ -404,10 +429,10 @@ mod tests {
 DEGRADED: n3 is down
 There is something to do.
 
-  node  state     gets/s  hits    sets/s  clients  items  memory  behind
-  n2    follower  300     50.0 %  0       1        7      0 B     3
-  n1    follower  10      50.0 %  0       1        7      0 B     0
-  n3    down      -       -       -       -        -      -       -";
+  node  state     gets/s  hits    sets/s  other/s  clients  items  memory  behind
+  n2    follower  300     50.0 %  0       30       1        7      0 B     3
+  n1    follower  10      50.0 %  0       1        1        7      0 B     0
+  n3    down      -       -       -       -        -        -      -       -";
         assert_eq!(seen.text(), want);
         let reset = Sample::new(&now, &before, Duration::from_secs(2), Sort::Name);
         assert_eq!(reset.nodes.first().map(|row| row.gets_per_s), Some(0.0), "after stats reset");

@@ -1,10 +1,11 @@
-//! Tells the cluster what an agent's clients do, so that `status`, `top` and the console show it.
+//! Tells the cluster what an endpoint's clients do, for `status`, `top` and the console.
 
 use std::time::Duration;
 
 use frontend::{Figures, WAIT_BOUNDS_US, Waits};
+use parking_lot::Mutex;
 use replication::Agent;
-use replication::status::{AgentStatus, Rates};
+use replication::status::{AgentStatus, ClientFigures, Rates};
 use tokio::time::{Instant, sleep};
 
 /// The counters of an agent's clients at one moment.
@@ -45,13 +46,30 @@ pub(crate) async fn keep_reporting(
     }
 }
 
+/// Returns the callback that gives the figures of a node's clients. The roll call of the members
+/// calls it every second.
+pub(crate) fn node_figures(server: frontend::Server) -> impl Fn() -> ClientFigures + Send + Sync {
+    // The waits at the start of the last period and of this one, and the time of the latter.
+    let window = Mutex::new((Waits::default(), Waits::default(), Instant::now()));
+    move || {
+        let (before, latest, latest_at) = &mut *window.lock();
+        let Sample { connections, total, waits } = server.figures().into();
+        if LATENCY_PERIOD <= latest_at.elapsed() {
+            (*before, *latest, *latest_at) = (*latest, waits, Instant::now());
+        }
+        let Rates { gets, hits, sets, others, .. } = total;
+        let [latency_us_p50, latency_us_p99] = [50, 99].map(|it| percentile_us(before, &waits, it));
+        ClientFigures { connections, gets, hits, sets, others, latency_us_p50, latency_us_p99 }
+    }
+}
+
 impl From<Figures> for Sample {
     fn from(Figures { connections_open, admissions, totals, waits, .. }: Figures) -> Self {
         let refused = totals.store_too_large + totals.store_no_memory + totals.read_buf_oom;
         let errors =
             totals.unavailable + refused + admissions.rejected + admissions.listen_disabled;
-        let total =
-            Rates { gets: totals.cmd_get, hits: totals.get_hits, sets: totals.cmd_set, errors };
+        let (gets, hits, sets) = (totals.cmd_get, totals.get_hits, totals.cmd_set);
+        let total = Rates { gets, hits, sets, others: totals.other_commands(), errors };
         let mut all = Waits::default();
         for of_kind in waits {
             all.counts.iter_mut().zip(of_kind.counts).for_each(|(sum, count)| *sum += count);
@@ -70,6 +88,7 @@ fn rates(before: Rates, now: Rates, took: Duration) -> Rates {
         gets: rate(|it| it.gets),
         hits: rate(|it| it.hits),
         sets: rate(|it| it.sets),
+        others: rate(|it| it.others),
         errors: rate(|it| it.errors),
     }
 }
@@ -89,6 +108,7 @@ fn percentile_us(before: &Waits, now: &Waits, percent: u64) -> u64 {
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const LATENCY_SAMPLES: usize = 10;
+const LATENCY_PERIOD: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

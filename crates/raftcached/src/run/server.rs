@@ -18,7 +18,6 @@ use anyhow::Context as _;
 use frontend::Serving;
 use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
-use replication::status::ClientFigures;
 use replication::{DataDir, Fatal, Node};
 
 use self::starter::{Current, Starter};
@@ -33,6 +32,7 @@ use crate::run::ending::{Ending, Request};
 use crate::run::handover::Inherited;
 use crate::run::life::{AdminPort, Host, Life};
 use crate::run::process::{self, BEGIN_FROM};
+use crate::run::report::node_figures;
 use crate::run::service;
 use crate::run::setup::{prepare, warn_of_unprotected};
 
@@ -125,22 +125,8 @@ async fn serve(
 }
 
 fn count_clients(node: &Node, server: &frontend::Server) {
-    let (counted, refusing) = (server.clone(), server.clone());
-    node.count_clients_by(
-        move || client_figures(&counted),
-        move || refusing.refused_commands().into(),
-    );
-}
-
-/// Figures of this node's clients, for `raftcached top`.
-fn client_figures(server: &frontend::Server) -> ClientFigures {
-    let figures = server.figures();
-    ClientFigures {
-        connections: figures.connections_open as u64,
-        gets: figures.totals.cmd_get,
-        hits: figures.totals.get_hits,
-        sets: figures.totals.cmd_set,
-    }
+    let refusing = server.clone();
+    node.count_clients_by(node_figures(server.clone()), move || refusing.refused_commands().into());
 }
 
 /// Waits until the node has joined, and serves clients until the node is told to end. Returns its

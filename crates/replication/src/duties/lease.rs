@@ -9,8 +9,9 @@ use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use tokio::time::Instant;
 
-/// Updates the lease and the quorum from `view`, taken at `now`.
-pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
+/// Updates the lease and the quorum from `view`, taken at `now`. Returns the time of the last
+/// proof that the leader of `view` is followed.
+pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) -> Option<Instant> {
     let Replica { leading, patience, contact, timing, .. } = replica;
     match replica.confirmed_at(view, now) {
         Some(confirmed) => {
@@ -21,6 +22,7 @@ pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
             if now < confirmed + timing.lease + queue + patience.round_trip() {
                 contact.confirm_quorum();
             }
+            Some(confirmed)
         }
         None => {
             leading.lease.end();
@@ -28,6 +30,7 @@ pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
             if is_led && contact.heard().elapsed() < timing.leader_gone() {
                 contact.confirm_quorum();
             }
+            contact.last_append().filter(|_| is_led)
         }
     }
 }

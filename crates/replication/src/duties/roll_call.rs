@@ -180,7 +180,9 @@ impl RollCall {
         patience.set_round_trip(round_trip.unwrap_or_default().min(timing.round_trip_max()));
         compare_copies(facts, &answers);
         let clients = answers.iter().filter_map(|it| Some((it.id, it.reply()?.clients?)));
-        facts.agents.count_traffic(clients.map(|(id, it)| (id, it.gets.saturating_add(it.sets))));
+        let requests =
+            clients.map(|(id, it)| (id, it.gets.saturating_add(it.sets).saturating_add(it.others)));
+        facts.agents.count_traffic(requests);
         // A replica that has not caught up may have an older state version than its cluster.
         if facts.readiness.has_begun() {
             raise_if_due(facts, &self.writer, &answers).await;

@@ -174,7 +174,8 @@ impl Table {
         if status.options.iter().any(|it| it == MOVES_ITEMS) {
             self.moving_called_at = Some(Instant::now());
         }
-        requests.note(status.total.gets.saturating_add(status.total.sets));
+        let Rates { gets, sets, others, .. } = status.total;
+        requests.note(gets.saturating_add(sets).saturating_add(others));
         failures.note(status.total.errors.saturating_add(status.refused_logins));
         let record = AgentRecord {
             status,

@@ -12,7 +12,7 @@ use transport::peer::member::ReplicaId;
 use transport::peer::version::Versions;
 use transport::timing::micros;
 
-use crate::facts::{ClientFigures, NodeFacts};
+use crate::facts::NodeFacts;
 
 impl NodeFacts {
     /// The replicas that answer this leader.
@@ -90,9 +90,7 @@ impl NodeFacts {
             members: self.members_now(&view),
             memory_limit: stats.memory_limit,
             gap_ms: leading.gap_ms(),
-            clients: clients.map(|ClientFigures { connections, gets, hits, sets }| {
-                pb::ClientFigures { connections, gets, hits, sets }
-            }),
+            clients: clients.map(Into::into),
             started_with: Some(self.own_limits()),
             item_len_max: reader.settings().item_len_max,
             database_sessions: stats.database_sessions.into(),

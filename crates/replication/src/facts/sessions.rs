@@ -72,6 +72,15 @@ pub struct SessionLoss {
     pub count: u64,
     /// The main cause: `flushed`, `evicted` or `deleted`.
     pub cause: String,
+    /// The part of `count` that clients have deleted. All three parts are 0 if 0.5 has counted.
+    #[serde(default)]
+    pub deleted: u64,
+    /// The part of `count` that was evicted.
+    #[serde(default)]
+    pub evicted: u64,
+    /// The part of `count` that was flushed.
+    #[serde(default)]
+    pub flushed: u64,
 }
 
 impl NodeFacts {
@@ -82,10 +91,10 @@ impl NodeFacts {
         let (stats, ends) = (reader.stats(), reader.session_ends());
         let now_ms = replica.clock.now().max(reader.now()).0;
         let predecessor = replica.view().members().map(|(_, it)| it.succeeds).find(|id| *id != 0);
-        let loss = |MassLoss { at, count, cause }| {
+        let loss = |MassLoss { at, count, cause, deleted, evicted, flushed }| {
             let words = [(Cause::Flushed, "flushed"), (Cause::Evicted, "evicted")];
             let cause = words.iter().find(|it| it.0 == cause).map_or("deleted", |it| it.1);
-            SessionLoss { at_ms: at.0, count, cause: cause.to_owned() }
+            SessionLoss { at_ms: at.0, count, cause: cause.to_owned(), deleted, evicted, flushed }
         };
         (ends.since.at.0 != 0).then(|| SessionStatus {
             cluster: identity.cluster().to_string(),

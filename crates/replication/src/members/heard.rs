@@ -77,6 +77,11 @@ impl MemberStatus {
         matches!(self.said, Heard::Unreachable { fails_tls: true, .. })
     }
 
+    /// Whether the member's disk has no room for its log or for a snapshot.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.reply().is_some_and(|said| said.short_of_space || said.snapshot_blocked)
+    }
+
     pub(crate) fn is_alive(&self) -> bool {
         self.reply().is_some() || self.is_alive_but_unreachable()
     }

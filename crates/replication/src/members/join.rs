@@ -514,8 +514,7 @@ fn no_leader(host: &Member) -> String {
     let Member { name, peer, admin, .. } = host;
     format!(
         "for the cluster of {name} ({peer}) to have a quorum, so that it can take this node in: \
-         start its other nodes; to see which are missing, run on its machine: raftcached status \
-         --cluster {admin}"
+         to see what it lacks, run on the machine of {name}: raftcached status --cluster {admin}"
     )
 }
 

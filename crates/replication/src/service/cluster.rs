@@ -184,6 +184,9 @@ impl ClusterService {
         if is_member && !(member.cluster == identity.cluster() && is_known()) {
             return elsewhere(String::new());
         }
+        if let Some(why) = self.members.lost_quorum(request.id) {
+            return Ok(pb::JoinReply { result: Some(R::Later(why)) });
+        }
         let admitted = match self.members.note_new_addresses(request.id, &member).await {
             Ok(()) if self.members.replica.leader.current() == Leader::Me && !is_member => {
                 match self.facts.too_old(request.state_version) {

@@ -45,6 +45,8 @@ impl ClusterStatus {
         silent.retain(|it| !it.has_left());
         silent.sort_by_key(|it| it.age);
         self.agent_trouble = trouble(&live, &silent, of_nodes);
+        let advice = "Read the log of each agent that is silent or fails, on its machine.";
+        self.notes.extend(self.agent_trouble.is_some().then(|| advice.to_owned()));
         self.agents = live.into_iter().map(|it| it.status).collect();
         let shown = |it: AgentRecord| {
             let (seconds, is_warning) = (it.age.as_secs(), it.is_warning());

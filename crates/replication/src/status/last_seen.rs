@@ -12,7 +12,8 @@ pub(super) fn add_last_nodes(shard: &mut HolderStatus, last: Option<&(Instant, S
         let before = node.down.as_ref().and_then(|down| down.seconds).unwrap_or(0);
         let seconds = shard.silent_seconds.map(|seconds| seconds.saturating_add(before));
         let NodeStatus { name, id, voter, client, peer, admin, .. } = node;
-        let (state, down) = ("down".to_owned(), Some(Downtime { cause: cause.clone(), seconds }));
+        let down = Some(Downtime { cause: cause.clone(), seconds, is_empty: false });
+        let state = "down".to_owned();
         NodeStatus { name, id, state, voter, client, peer, admin, down, ..Default::default() }
     };
     let at = |peer: &String| NodeStatus {

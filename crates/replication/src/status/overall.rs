@@ -1,10 +1,11 @@
 //! One verdict for all clusters that share the keys: the worst one decides.
 
 use engine::ALL_PPM;
+use transport::peer::member::Member;
 
 use crate::facts::shards::RECEIVER_IS_FULL;
 use crate::status::{AgentStatus, ClusterStatus, HolderStatus, KeysStatus, NodeStatus, Severity};
-use crate::words::{percent, some_of};
+use crate::words::{command, command_on, percent, some_of};
 
 impl ClusterStatus {
     /// The other clusters that share the keys and have reported their nodes, with their addresses.
@@ -14,7 +15,7 @@ impl ClusterStatus {
     }
 
     /// Adds the other clusters to the verdict and the notes. The agents must have been set.
-    pub(super) fn add_keys(&mut self, keys: KeysStatus) {
+    pub(super) fn add_keys(&mut self, keys: KeysStatus, me: &Member) {
         let failing = keys.clusters.iter().filter(|cluster| cluster.problem.is_some());
         let places: Vec<_> = failing.clone().map(HolderStatus::label).collect();
         if !places.is_empty() {
@@ -24,7 +25,7 @@ impl ClusterStatus {
         }
         let mut can_lose = self.can_lose;
         for cluster in &keys.clusters {
-            self.add_cluster(cluster, &mut can_lose);
+            self.add_cluster(cluster, me, &mut can_lose);
         }
         if !keys.clusters.iter().any(|cluster| cluster.is_own) {
             self.notes.push("this cluster holds no keys, and passes all requests on".to_owned());
@@ -38,26 +39,30 @@ impl ClusterStatus {
                 );
             }
         } else if places.is_empty() && !follow_limits(&keys.clusters) {
-            let note = "the shares of the keys do not follow -m: run raftcached shard rebalance";
-            self.notes.push(note.to_owned());
+            let rebalance = command_on(me, "shard rebalance");
+            self.notes.push(format!("the shares of the keys do not follow -m: run {rebalance}"));
         }
         self.keys = Some(keys);
     }
 
     /// `can_lose` is the least of the clusters so far.
-    fn add_cluster(&mut self, cluster: &HolderStatus, can_lose: &mut usize) {
+    fn add_cluster(&mut self, cluster: &HolderStatus, me: &Member, can_lose: &mut usize) {
         let (peers, shard) = (cluster.peers.join(","), cluster.label());
         if let Some(problem) = &cluster.problem {
             self.notes.push(format!("{shard} does not serve its keys: {problem}"));
             if cluster.memory_limit == 0 && !cluster.is_own {
                 self.notes.push(format!(
-                    "start its nodes; if they have new addresses: raftcached shard locate; only if \
-                     they are lost for good: raftcached shard write-off --cluster {peers}"
+                    "{shard} is down, so start its nodes; if they have new addresses, run {}; only \
+                     if they are lost for good: {}",
+                    command_on(me, "shard locate --cluster NEW_ADDRESSES"),
+                    command(me, &format!("shard write-off --cluster {peers}"))
                 ));
             }
         }
         if let Some(status) = &cluster.status {
-            self.notes.extend(status.notes.iter().map(|note| format!("{shard}: {note}")));
+            let of_shard = |note: &String| format!("{shard}: {note}");
+            self.notes.extend(status.notes.iter().map(of_shard));
+            self.warnings.extend(status.warnings.iter().map(of_shard));
             let (severity, verdict) =
                 (status.severity(), format!("{} (in {shard})", status.verdict));
             if severity == Severity::NoQuorum {
@@ -161,7 +166,7 @@ mod tests {
             HolderStatus { is_own: true, ..holder("a") },
             HolderStatus { status: Some(cluster(other)), problem, ..holder("b") },
         ];
-        own.add_keys(KeysStatus { clusters, ..KeysStatus::default() });
+        own.add_keys(KeysStatus { clusters, ..KeysStatus::default() }, &Member::default());
         own
     }
 

@@ -1,8 +1,10 @@
 //! The members' leader priorities, for the operator.
 
 use transport::pb;
+use transport::peer::member::Member;
 
 use crate::members::heard::MemberStatus;
+use crate::words::command_on;
 
 fn priority(member: &MemberStatus) -> Option<&pb::Priority> {
     member.reply()?.priority.as_ref()
@@ -22,7 +24,11 @@ pub(super) fn note(members: &[MemberStatus]) -> Option<String> {
 }
 
 /// Why a member with a higher priority than `leader` does not lead.
-pub(super) fn delay(leader: &MemberStatus, members: &[MemberStatus]) -> Option<String> {
+pub(super) fn delay(
+    leader: &MemberStatus,
+    members: &[MemberStatus],
+    me: &Member,
+) -> Option<String> {
     let name = &leader.member.name;
     let said = priority(leader)?;
     if !said.is_suspended {
@@ -31,10 +37,10 @@ pub(super) fn delay(leader: &MemberStatus, members: &[MemberStatus]) -> Option<S
     // Without a name, a repeated command would move leadership away again.
     let preferred = members.iter().max_by_key(|it| priority(it).map(|said| said.value))?;
     let preferred = Some(&preferred.member.name).filter(|it| *it != name);
+    let end = command_on(me, &format!("member move-leader {}", preferred.map_or("NAME", |it| it)));
     Some(format!(
         "Leader priorities are suspended until the next election or transfer, because an operator \
-         has chosen {name}. To end this: raftcached member move-leader {}",
-        preferred.map_or("NAME", String::as_str)
+         has chosen {name}. To end this, run {end}"
     ))
 }
 
@@ -42,6 +48,7 @@ pub(super) fn delay(leader: &MemberStatus, members: &[MemberStatus]) -> Option<S
 mod tests {
     use super::*;
     use crate::members::fitness::tests::{Change, answers, priority};
+    use crate::status::verdict::tests::here;
 
     #[test]
     fn priorities_are_shown_only_if_set() {
@@ -54,14 +61,15 @@ mod tests {
                     it[1].priority = priority(2);
                 },
                 "Leader priorities: n1 has 0, n2 has 2. Leader priorities are suspended until the \
-                 next election or transfer, because an operator has chosen n1. To end this: \
-                 raftcached member move-leader n2",
+                 next election or transfer, because an operator has chosen n1. To end this, run \
+                 on the machine of n1: raftcached member move-leader n2 --cluster a:1",
             ),
             (|it| it[0].priority = priority(2), "Leader priorities: n1 has 2."),
         ];
         for (change, want) in cases {
             let all = answers(3, *change);
-            let notes: Vec<_> = note(&all).into_iter().chain(delay(&all[0], &all)).collect();
+            let notes: Vec<_> =
+                note(&all).into_iter().chain(delay(&all[0], &all, &here().me)).collect();
             assert_eq!(notes.join(" "), *want);
         }
     }

@@ -1,7 +1,11 @@
 //! Whose count of the sessions is shown, and the notes about logouts.
 
+use transport::peer::member::Member;
+
 use crate::facts::sessions::{SessionLoss, SessionStatus, is_recent};
 use crate::members::heard::MemberStatus;
+use crate::status::Event;
+use crate::words::{command, command_on};
 
 impl SessionStatus {
     /// The counts of the leader of the newest term, if it has reported them.
@@ -33,28 +37,57 @@ impl SessionStatus {
         })
     }
 
-    /// For the operator: whether many users have lately been logged out.
-    pub(super) fn note(&self) -> Option<String> {
-        let SessionLoss { at_ms, count, cause } = self.mass_loss.as_ref()?;
-        let ago_s = self.now_ms.saturating_sub(*at_ms) / 1000;
-        Some(format!(
-            "Many users were logged out {ago_s} s ago: {count} sessions were {cause} within a \
-             minute. See docs/operating/users-are-logged-out.md."
-        ))
+    /// The warning and the event, if many users have lately been logged out.
+    pub(super) fn mass_logout(&self) -> Option<(String, Event)> {
+        let loss = self.mass_loss.as_ref()?;
+        let what = format!("{} within a minute", loss.causes());
+        Some(self.logout(loss.at_ms, "Many users were logged out", &what))
+    }
+
+    /// The warning and the event, if the cluster has lately formed. Nodes without a data directory
+    /// cannot tell their first start from a restart that has cost all sessions.
+    pub(super) fn empty_start(&self) -> Option<(String, Event)> {
+        let what = "any earlier sessions were lost, because no node has a data directory";
+        (self.is_since_formation && is_recent(self.since_ms, self.now_ms))
+            .then(|| self.logout(self.since_ms, "The cluster started empty", what))
+    }
+
+    fn logout(&self, at_ms: u64, head: &str, what: &str) -> (String, Event) {
+        let age_ms = self.now_ms.saturating_sub(at_ms);
+        let warning = format!(
+            "{head} {} s ago: {what}. See docs/operating/users-are-logged-out.md.",
+            age_ms / 1000
+        );
+        (warning, Event { age_ms, text: format!("{head}: {what}"), gap_ms: None })
+    }
+}
+
+impl SessionLoss {
+    /// Each cause with its number, the largest first.
+    fn causes(&self) -> String {
+        let mut parts =
+            [(self.flushed, "flushed"), (self.evicted, "evicted"), (self.deleted, "deleted")];
+        parts.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
+        let mut parts = parts.into_iter().filter(|(count, _)| *count != 0);
+        let (count, cause) = parts.next().unwrap_or((self.count, &self.cause));
+        parts.fold(format!("{count} sessions were {cause}"), |text, (count, cause)| {
+            format!("{text} and {count} were {cause}")
+        })
     }
 }
 
 /// For the operator: the last flush that a leader has refused, which `noreply` hides from its
 /// client.
-pub(super) fn refused_flush_note(answers: &[MemberStatus]) -> Option<String> {
+pub(super) fn refused_flush_note(answers: &[MemberStatus], me: &Member) -> Option<String> {
     let refusals = || answers.iter().filter_map(|answer| answer.reply()?.refused_flush);
     let last = refusals().min_by_key(|refusal| refusal.age_ms)?;
     let (ago_s, sessions) = (last.age_ms / 1000, last.sessions);
     let count: u64 = refusals().map(|refusal| refusal.count).sum();
     Some(format!(
         "A flush was refused {ago_s} s ago ({count} so far), because it would have ended \
-         {sessions} sessions. To clear the rest of the cache, run raftcached delete --all \
-         --keep-sessions. To log everybody out, run raftcached delete --all --end-sessions."
+         {sessions} sessions. To clear the rest of the cache, run {}; to log everybody out: {}",
+        command_on(me, "delete --all --keep-sessions"),
+        command(me, "delete --all --end-sessions")
     ))
 }
 
@@ -62,6 +95,17 @@ pub(super) fn refused_flush_note(answers: &[MemberStatus]) -> Option<String> {
 mod tests {
     use super::*;
     use crate::facts::sessions::ReturnedSessions;
+
+    #[test]
+    fn each_cause_of_a_mass_logout_has_its_number() {
+        let causes = |deleted, evicted, flushed| {
+            let cause = "flushed".to_owned();
+            SessionLoss { at_ms: 0, count: 1100, cause, deleted, evicted, flushed }.causes()
+        };
+        assert_eq!(causes(0, 184, 916), "916 sessions were flushed and 184 were evicted");
+        assert_eq!(causes(1100, 0, 0), "1100 sessions were deleted");
+        assert_eq!(causes(0, 0, 0), "1100 sessions were flushed", "as 0.5 reports it");
+    }
 
     #[test]
     fn only_recent_evictions_of_sessions_that_came_back_are_noted() {

@@ -1,7 +1,5 @@
 //! The one-line summary of the cluster's health, with advice if the operator has to act.
 
-use std::net::IpAddr;
-
 use consensus::raft::quorum::majority;
 use serde::{Deserialize, Serialize};
 use transport::pb;
@@ -9,8 +7,10 @@ use transport::peer::member::{Member, ReplicaId};
 
 use crate::members::fitness::Fitness;
 use crate::members::heard::{Heard, MemberStatus};
+use crate::members::lost_quorum::recover;
 use crate::members::plan::tolerance;
 use crate::status::ClusterStatus;
+use crate::words::{command, command_on};
 
 /// The kinds of verdicts, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,7 +39,9 @@ impl ClusterStatus {
 #[derive(Debug, Default)]
 pub(super) struct Here {
     pub(super) id: ReplicaId,
-    pub(super) name: String,
+    pub(super) me: Member,
+    /// The members that had no data directory when they last replied.
+    pub(super) diskless: Vec<ReplicaId>,
     /// Whether the leader refuses writes for lack of space.
     pub(super) is_read_only: bool,
     /// Why the node has no cluster yet, in words that follow "waiting"; or nothing.
@@ -68,7 +70,7 @@ fn with_quorum(
 ) -> (Severity, String) {
     let voters = answers.iter().filter(|answer| answer.voter).count();
     let is_full = |answer: &MemberStatus| answer.reply().is_some_and(|said| said.short_of_space);
-    let full = names(answers, |it| is_full(it) || it.reply().is_some_and(|it| it.snapshot_blocked));
+    let full = names(answers, MemberStatus::lacks_space);
     let full_voters = answers.iter().filter(|answer| answer.voter && is_full(answer)).count();
     // The leader refuses writes already, or is about to.
     let closed = here.is_read_only || voters - full_voters < majority(voters);
@@ -90,7 +92,7 @@ fn with_quorum(
     } else if !idle.is_empty() {
         format!("{idle} {} not serve clients", if idle.contains(", ") { "do" } else { "does" })
     } else if !unreachable.is_empty() {
-        format!("{} cannot reach {unreachable}", here.name)
+        format!("{} cannot reach {unreachable}", here.me.name)
     } else if !slow.is_empty() {
         format!("{slow} {} slow", is_or_are(&slow))
     } else {
@@ -101,7 +103,7 @@ fn with_quorum(
 }
 
 fn without_quorum(answers: &[MemberStatus], here: &Here) -> String {
-    let Here { name: me, waiting, .. } = here;
+    let Here { me: Member { name: me, .. }, waiting, .. } = here;
     if !waiting.is_empty() {
         return format!("NO QUORUM: {me} is waiting {waiting}");
     }
@@ -154,10 +156,18 @@ fn without_quorum(answers: &[MemberStatus], here: &Here) -> String {
              secrets or certificates"
         );
     }
-    let Some(survivor) = left.max_by_key(|answer| answer.id == here.id) else {
-        return format!("NO QUORUM: {me} cannot reach {down}; reads and writes fail");
-    };
-    let recover = recover(survivor, here);
+    match left.max_by_key(|answer| answer.id == here.id) {
+        Some(survivor) => with_recovery(answers, here, survivor),
+        None => format!("NO QUORUM: {me} cannot reach {down}; reads and writes fail"),
+    }
+}
+
+/// The verdict when a majority may be lost. It says when to recover the cluster from `survivor`.
+fn with_recovery(answers: &[MemberStatus], here: &Here, survivor: &MemberStatus) -> String {
+    let (me, down) = (&here.me.name, names(answers, |answer| answer.reply().is_none()));
+    let count = answers.iter().filter(|answer| answer.voter).count();
+    let place = if survivor.id == here.id { command } else { command_on };
+    let recover = place(&survivor.member, &recover(&survivor.member));
     let is_gone = |answer: &MemberStatus| answer.voter && matches!(answer.said, Heard::Replaced);
     if count - answers.iter().filter(|answer| is_gone(answer)).count() < majority(count) {
         let gone = names(answers, is_gone);
@@ -167,21 +177,19 @@ fn without_quorum(answers: &[MemberStatus], here: &Here) -> String {
              continue with these: {recover}"
         );
     }
+    let forgets =
+        |it: &MemberStatus| it.voter && it.reply().is_none() && here.diskless.contains(&it.id);
+    if count - answers.iter().filter(|answer| forgets(answer)).count() < majority(count) {
+        return format!(
+            "NO QUORUM: {me} cannot reach {down}; without data directories, a restart of {} does \
+             not restore the quorum; only if their processes have ended: {recover}",
+            names(answers, forgets)
+        );
+    }
     format!(
         "NO QUORUM: {me} cannot reach {down}; reads and writes fail until enough nodes are back; \
          only if they are lost for good: {recover}"
     )
-}
-
-/// The command that recovers the cluster from `survivor`.
-fn recover(survivor: &MemberStatus, here: &Here) -> String {
-    let Member { name, admin, .. } = &survivor.member;
-    let place = if survivor.id != here.id && is_loopback(admin) {
-        format!("on the machine of {name}: ")
-    } else {
-        String::new()
-    };
-    format!("{place}raftcached member recover --from {name} --cluster {admin}")
 }
 
 pub(super) fn names(answers: &[MemberStatus], wanted: impl Fn(&MemberStatus) -> bool) -> String {
@@ -193,18 +201,17 @@ fn is_or_are(names: &str) -> &'static str {
     if names.contains(", ") { "are" } else { "is" }
 }
 
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use transport::timing::Timing;
 
     use super::*;
     use crate::members::fitness::tests::{Change, answers, blocked, stops};
+
+    pub(in crate::status) fn here() -> Here {
+        let me = Member { name: "n1".to_owned(), admin: "a:1".to_owned(), ..Member::default() };
+        Here { id: 1, me, ..Here::default() }
+    }
 
     #[test]
     fn the_verdict_names_the_worst_fault() {
@@ -227,7 +234,7 @@ mod tests {
                 "NO QUORUM: n2, n3 came back with empty memory",
             ),
         ];
-        let here = Here { id: 1, name: "n1".to_owned(), ..Here::default() };
+        let here = here();
         for (change, has_quorum, want) in cases {
             let answers = answers(3, *change);
             let fitness = Fitness::of(&answers, &Timing::default());

@@ -55,6 +55,11 @@ impl LeaderContact {
         self.started + Duration::from_micros(self.heard_us.load(Ordering::Relaxed))
     }
 
+    /// When an append last arrived, if one has since the start of this node.
+    pub fn last_append(&self) -> Option<Instant> {
+        Some(self.heard()).filter(|at| self.started < *at)
+    }
+
     /// Notes that a stream of appends from `leader` has ended.
     pub fn stream_closed(&self, leader: ReplicaId) {
         *self.lost.lock() = Some(leader);

@@ -205,6 +205,11 @@ impl Reach {
         })
     }
 
+    /// Whether a newer replica of the member's name has given the last answer at its address.
+    pub fn is_replaced(&self) -> bool {
+        matches!(self.calls.end, End::Replaced)
+    }
+
     /// When a member that is down was last reached, or else since when calls have failed.
     pub fn down_since(&self) -> Option<Instant> {
         self.calls.reached_at.or(self.failing_since())

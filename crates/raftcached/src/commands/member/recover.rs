@@ -93,8 +93,8 @@ fn next_steps(others: &[String]) -> String {
         return String::new();
     }
     format!(
-        "start {} again: each node joins the new cluster and catches up; if it has a data directory, \
-         its old files are kept there in the folder old-1",
+        "start {} again if stopped: each node joins the new cluster and catches up; if it has \
+         a data directory, its old files are kept there in the folder old-1",
         others.join(" and ")
     )
 }

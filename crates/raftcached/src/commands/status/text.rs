@@ -61,18 +61,21 @@ pub(crate) fn shards(status: &ClusterStatus) -> Vec<Shard<'_>> {
     [own].into_iter().chain(others).collect()
 }
 
-/// The verdict and the agents' trouble, then dead shards and nodes, the notes, and silent agents.
+/// The verdict, the agents' trouble and the warnings, then dead shards and nodes, the notes, and
+/// silent agents.
 pub(crate) fn headlines(status: &ClusterStatus) -> Vec<String> {
     let (mut lines, shards) = (vec![status.verdict.clone()], shards(status));
     lines.extend(status.agent_trouble.iter().map(|it| it.text.clone()));
-    let mut notes: Vec<_> = status.notes.iter().collect();
+    lines.extend(status.warnings.iter().map(|warning| format!("WARNING: {warning}")));
+    let mut notes: Vec<_> =
+        status.notes.iter().filter(|it| !status.warnings.contains(it)).collect();
     for holder in shards.iter().filter_map(|shard| shard.holder) {
-        let (label, peers) = (holder.label(), holder.peers.join(","));
+        let (label, peers) = (holder.label(), format!("--cluster {} ", holder.peers.join(",")));
         lines.extend(holder.silent_seconds.map(|it| format!("{label}: down for {}", duration(it))));
         if let Some(problem) = &holder.problem {
-            // Its cause, and the advice that ends with its addresses.
+            // Its cause, and the advice that has its addresses.
             let is_about_it = |note: &mut &String| {
-                note.starts_with(&label) && note.ends_with(problem) || note.ends_with(&peers)
+                note.starts_with(&label) && (note.ends_with(problem) || note.contains(&peers))
             };
             lines.extend(notes.extract_if(.., is_about_it).cloned());
         }
@@ -81,7 +84,8 @@ pub(crate) fn headlines(status: &ClusterStatus) -> Vec<String> {
         let place = holder.map(|it| format!(" of {}", it.label())).unwrap_or_default();
         for (name, down) in nodes.iter().filter_map(|it| Some((&it.name, it.down.as_ref()?))) {
             let time = down.seconds.map(|it| format!(" for {}", duration(it))).unwrap_or_default();
-            lines.push(format!("{name}{place}: down{time}: {}", down.cause));
+            let state = if down.is_empty { "without a vote" } else { "down" };
+            lines.push(format!("{name}{place}: {state}{time}: {}", down.cause));
         }
     }
     lines.extend(notes.into_iter().cloned());
@@ -131,6 +135,10 @@ fn shard_tables(page: &mut Page, Shard { holder, status, nodes }: &Shard<'_>) {
         });
         page.table_below(["replica", "applied", "lag", "digest", "at"], rows.collect());
     }
+    // The warnings tell of the other events.
+    if let Some(event) = status.events.iter().find(|event| event.gap_ms.is_some()) {
+        page.say(&format!("  {} ago: {}", duration(event.age_ms / 1000), event.text));
+    }
 }
 
 fn session_table(page: &mut Page, it: &SessionStatus) {
@@ -175,7 +183,7 @@ fn node_row(node: &NodeStatus) -> [String; 8] {
     let figure = |text: String| if node.version.is_empty() { "-".to_owned() } else { text };
     [
         node.name.clone(),
-        node.state.clone(),
+        state(node).to_owned(),
         if node.serving { "yes" } else { "no" }.to_owned(),
         figure(node.version.clone()),
         address(node).to_owned(),
@@ -183,6 +191,11 @@ fn node_row(node: &NodeStatus) -> [String; 8] {
         figure(bytes(node.bytes)),
         figure(node.storage.clone()),
     ]
+}
+
+/// The node's role, or `empty` for a voter that runs again without its items.
+pub(crate) fn state(node: &NodeStatus) -> &str {
+    if node.down.as_ref().is_some_and(|down| down.is_empty) { "empty" } else { &node.state }
 }
 
 /// The address for clients; the peer address if only that tells the node's machine.
@@ -282,7 +295,11 @@ There is something to do.
             state: "down".to_owned(),
             client: "127.0.0.1:11211".to_owned(),
             peer: format!("{name}.raftcached.shop.svc:21211"),
-            down: Some(Downtime { cause: "connection refused".to_owned(), seconds: Some(61) }),
+            down: Some(Downtime {
+                cause: "connection refused".to_owned(),
+                seconds: Some(61),
+                is_empty: false,
+            }),
             ..NodeStatus::default()
         };
         let shard = |name: &str| HolderStatus { name: name.to_owned(), ..HolderStatus::default() };

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use frontend::{RequestKind, WAIT_BOUNDS_US, Waits};
 use parking_lot::Mutex;
 use replication::status::{AgentStatus, AgentTrouble, ClientFigures, ClusterStatus, Severity};
 use serde::Serialize;
@@ -39,11 +38,16 @@ struct Sample {
     /// As in the status.
     #[serde(skip_serializing_if = "Option::is_none")]
     agent_trouble: Option<AgentTrouble>,
+    /// Whether the status had warnings.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_warnings: bool,
     /// Keys that clients have asked for, per second.
     gets: f64,
     /// Storage commands per second.
     sets: f64,
-    /// The highest median latency among this node and the agents, in microseconds; 0 without requests.
+    /// Touches, deletes, increments and decrements per second.
+    others: f64,
+    /// The highest median latency among nodes and agents, in microseconds; 0 without requests.
     p50_us: u64,
     /// The same for the 99th percentile.
     p99_us: u64,
@@ -54,8 +58,6 @@ struct Reading {
     at: Instant,
     /// By replica id, of the nodes that have replied.
     nodes: BTreeMap<String, ClientFigures>,
-    /// This node's gets and sets.
-    waits: Waits,
 }
 
 pub(super) async fn show(State(admin): State<Admin>) -> Json<Samples> {
@@ -66,11 +68,16 @@ pub(super) async fn show(State(admin): State<Admin>) -> Json<Samples> {
 pub(super) async fn record(admin: Admin) -> Infallible {
     // The other nodes' counters are known only once this one has joined.
     let _ = admin.role.serving().await;
-    let mut before = Reading::new(&admin.role.status_of_all().await, Waits::default());
+    let mut before = Reading::new(&admin.role.status_of_all().await);
     loop {
         sleep(EVERY).await;
-        let status = admin.role.status_of_all().await;
-        let now = Reading::new(&status, gets_and_sets(&admin.clients.figures()));
+        let mut status = admin.role.status_of_all().await;
+        // A sample stands for a whole period, so it must not fall into an election.
+        if Severity::Failing <= status.severity() {
+            sleep(ELECTION_TAKES).await;
+            status = admin.role.status_of_all().await;
+        }
+        let now = Reading::new(&status);
         admin.history.push(Sample::new(&status, &before, &now));
         before = now;
     }
@@ -93,11 +100,11 @@ impl History {
 }
 
 impl Reading {
-    fn new(status: &ClusterStatus, waits: Waits) -> Self {
+    fn new(status: &ClusterStatus) -> Self {
         let others = status.others().flat_map(|(_, other)| &other.nodes);
         let nodes = status.nodes.iter().chain(others).filter(|node| !node.version.is_empty());
         let nodes = nodes.map(|node| (node.id.clone(), node.clients)).collect();
-        Self { at: Instant::now(), nodes, waits }
+        Self { at: Instant::now(), nodes }
     }
 }
 
@@ -111,47 +118,26 @@ impl Sample {
             grown.sum::<u64>() as f64 / (now.at - before.at).as_secs_f64()
                 + agents(of_agent).fold(0, u64::saturating_add) as f64
         };
-        let latency = |percent, of_agent| {
-            agents(of_agent).fold(percentile_us(&before.waits, &now.waits, percent), u64::max)
+        let latency = |of_node: fn(&ClientFigures) -> u64, of_agent| {
+            now.nodes.values().map(of_node).chain(agents(of_agent)).max().unwrap_or_default()
         };
         Self {
             age_s: 0,
             severity: status.severity(),
             verdict: status.verdict.clone(),
             agent_trouble: status.agent_trouble.clone(),
+            has_warnings: !status.warnings.is_empty(),
             gets: rate(|node| node.gets, |agent| agent.per_second.gets),
             sets: rate(|node| node.sets, |agent| agent.per_second.sets),
-            p50_us: latency(50, |agent| agent.latency_us_p50),
-            p99_us: latency(99, |agent| agent.latency_us_p99),
+            others: rate(|node| node.others, |agent| agent.per_second.others),
+            p50_us: latency(|node| node.latency_us_p50, |agent| agent.latency_us_p50),
+            p99_us: latency(|node| node.latency_us_p99, |agent| agent.latency_us_p99),
         }
     }
-}
-
-fn gets_and_sets(figures: &frontend::Figures) -> Waits {
-    let mut sum = Waits::default();
-    for (kind, waits) in RequestKind::ALL.iter().zip(&figures.waits) {
-        if matches!(kind, RequestKind::Get | RequestKind::Set) {
-            sum.counts.iter_mut().zip(waits.counts).for_each(|(sum, count)| *sum += count);
-        }
-    }
-    sum
-}
-
-/// The upper bound of the bucket that has this percentile of the new waits; 0 if there are none.
-/// Waits beyond the last bound count as that bound.
-fn percentile_us(before: &Waits, now: &Waits, percent: u64) -> u64 {
-    let new = || now.counts.iter().zip(before.counts).map(|(now, old)| now.saturating_sub(old));
-    let mut left = (new().sum::<u64>() * percent).div_ceil(100);
-    let mut bound = 0;
-    for (count, next) in new().zip(WAIT_BOUNDS_US) {
-        if left != 0 {
-            (left, bound) = (left.saturating_sub(count), next);
-        }
-    }
-    bound
 }
 
 const EVERY: Duration = Duration::from_secs(10);
+const ELECTION_TAKES: Duration = Duration::from_secs(1);
 const KEPT: Duration = Duration::from_secs(600);
 
 #[cfg(test)]
@@ -160,19 +146,18 @@ mod tests {
 
     use super::*;
 
-    fn waits(us: &[u64]) -> Waits {
-        let mut waits = Waits::default();
-        us.iter().for_each(|us| waits.note(Duration::from_micros(*us)));
-        waits
-    }
-
     #[test]
     fn a_sample_has_what_nodes_and_agents_did_since_the_last_one() {
         let status = |gets: [u64; 2], version: &str| {
             let node = |(id, gets, version): (&str, u64, &str)| NodeStatus {
                 id: id.to_owned(),
                 version: version.to_owned(),
-                clients: ClientFigures { gets, ..ClientFigures::default() },
+                clients: ClientFigures {
+                    gets,
+                    others: gets,
+                    latency_us_p99: 2500,
+                    ..ClientFigures::default()
+                },
                 ..NodeStatus::default()
             };
             let per_second = Rates { gets: 5, sets: 2, ..Rates::default() };
@@ -183,18 +168,11 @@ mod tests {
             }
         };
         // Node 2 did not reply before, so its counter says nothing about this period.
-        let before = Reading::new(&status([100, 0], ""), waits(&[900_000]));
+        let before = Reading::new(&status([100, 0], ""));
         let status = status([300, 9000], "1");
-        let now = Reading::new(&status, waits(&[900_000, 50, 50, 2000]));
+        let now = Reading::new(&status);
         let sample = Sample::new(&status, &before, &Reading { at: before.at + EVERY, ..now });
-        assert_eq!((sample.gets, sample.sets), (25.0, 2.0));
+        assert_eq!((sample.gets, sample.sets, sample.others), (25.0, 2.0, 20.0));
         assert_eq!((sample.p50_us, sample.p99_us), (700, 2500));
-    }
-
-    #[test]
-    fn percentiles_at_both_ends() {
-        let none = Waits::default();
-        assert_eq!(percentile_us(&none, &none, 99), 0);
-        assert_eq!(percentile_us(&none, &waits(&[5_000_000]), 50), 1_000_000);
     }
 }

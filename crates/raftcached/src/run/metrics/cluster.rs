@@ -248,7 +248,7 @@ fn shards(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     let gap_ms = shards.iter().map(|shard| shard.gap_ms).max().unwrap_or_default();
     families.gauge(
         "raftcached_failover_seconds",
-        "Time without a leader before the current leader; 0 for the first leader.",
+        "Time without a leader before the current leader; 0 if that one does not know.",
         Duration::from_millis(gap_ms).as_secs_f64(),
     )?;
     families.gauges(

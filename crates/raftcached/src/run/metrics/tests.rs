@@ -95,6 +95,8 @@ fn cluster() -> ClusterStatus {
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),
         severity: None,
         notes: Vec::new(),
+        warnings: Vec::new(),
+        events: Vec::new(),
         quorum: true,
         can_lose: 0,
         nodes: vec![node("n1", "leader"), node("n2", "follower"), node("n3", "down")],
