@@ -15,11 +15,13 @@ use engine::{Arithmetic, Command, Expiry, Initial, Outcome};
 use parking_lot::Mutex;
 use replication::status::AgentStatus;
 use replication::world::World;
-use replication::{Agent, AgentConfig, Timing};
-use serde_json::json;
+use replication::{Agent, AgentConfig, Explanation, Timing};
+use serde_json::{Value, json};
 
 use super::NodePlan;
+use crate::commands::status;
 use crate::config::LOOPBACK;
+use crate::config::values::HostPort;
 use crate::run::report::{Sample, keep_reporting};
 
 /// The demo application, bound to its port but not serving yet.
@@ -54,36 +56,62 @@ impl Page {
             timing: Timing::default(),
             net: World::real().net,
         })?;
-        let clicks = Clicks::default();
+        let address = self.0.local_addr()?;
+        let site = Arc::new(Site {
+            agent,
+            admins: nodes.iter().map(|node| node.admin.clone()).collect(),
+            cookie: format!("raftcached_demo_{}", address.port()),
+            clicks: Mutex::default(),
+        });
         let router = Router::new()
             .route("/", get(async || Html(include_str!("page.html"))))
             .route("/click", post(click))
-            .with_state((agent.clone(), Arc::clone(&clicks)));
-        let client = self.0.local_addr()?.to_string();
+            .route("/cluster", get(cluster))
+            .with_state(Arc::clone(&site));
+        let client = address.to_string();
         let page = AgentStatus { name: "page".to_owned(), client, ..AgentStatus::default() };
         tokio::select! {
             served = axum::serve(tokio::net::TcpListener::from_std(self.0)?, router) => Ok(served?),
-            () = keep_reporting(&agent, || page.clone(), || *clicks.lock()) => Ok(()),
+            () = keep_reporting(&site.agent, || page.clone(), || *site.clicks.lock()) => Ok(()),
         }
     }
 }
 
+/// The state of the running application.
+struct Site {
+    agent: Agent,
+    /// The admin addresses of the nodes.
+    admins: Vec<HostPort>,
+    /// The cookie's name has the port, because browsers send a host's cookies to all its ports.
+    cookie: String,
+    /// The page's requests, which the console shows as those of an agent.
+    clicks: Mutex<Sample>,
+}
+
+/// The status of the first node that replies, and the address of that node's console.
+async fn cluster(State(site): State<Arc<Site>>) -> Json<Value> {
+    for admin in &site.admins {
+        if let Ok(status) = status::ask_one(admin).await {
+            return Json(json!({ "status": status, "console": format!("http://{admin}/") }));
+        }
+    }
+    Json(json!({}))
+}
+
 /// Counts a click in the visitor's session. A new visitor gets a session cookie.
-async fn click(State((agent, clicks)): State<(Agent, Clicks)>, headers: HeaderMap) -> Response {
+async fn click(State(site): State<Arc<Site>>, headers: HeaderMap) -> Response {
     let began = Instant::now();
-    let response = count_click(&agent, &headers).await;
-    let mut clicks = clicks.lock();
-    clicks.total.sets += 1;
+    let response = count_click(&site, &headers).await;
+    let mut clicks = site.clicks.lock();
+    clicks.total.others += 1;
     clicks.total.errors += u64::from(!response.status().is_success());
     clicks.waits.note(began.elapsed());
     response
 }
 
-/// The page's requests, which the console shows as those of an agent.
-type Clicks = Arc<Mutex<Sample>>;
-
-async fn count_click(agent: &Agent, headers: &HeaderMap) -> Response {
-    let known = headers.get(header::COOKIE).and_then(|cookies| session(cookies.to_str().ok()?));
+async fn count_click(Site { agent, cookie, .. }: &Site, headers: &HeaderMap) -> Response {
+    let known = headers.get(header::COOKIE).and_then(|it| session(cookie, it.to_str().ok()?));
+    let is_known = known.is_some();
     let session = known.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
     let key = format!("session:{session}");
     let expiry = Expiry::AfterMillis(SESSION_LIFE_MS);
@@ -100,23 +128,30 @@ async fn count_click(agent: &Agent, headers: &HeaderMap) -> Response {
     let Ok(Outcome::Number { value, .. }) = proposal.await else {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     };
-    let mut leader = String::new();
-    agent.cluster_stats(&mut |name, value| {
-        if name == "leader" {
-            leader = value.to_string();
-        }
-    });
-    let cookie = format!("session={session}; HttpOnly; SameSite=Strict");
-    (
-        [(header::SET_COOKIE, cookie)],
-        Json(json!({ "clicks": value, "role": "Leader", "name": leader })),
-    )
-        .into_response()
+    let loss = if is_known && value == 1 {
+        Some(loss(&agent.explain(key.as_bytes()).await.unwrap_or_default()))
+    } else {
+        None
+    };
+    let cookie = format!("{cookie}={session}; HttpOnly; SameSite=Strict");
+    ([(header::SET_COOKIE, cookie)], Json(json!({ "clicks": value, "loss": loss }))).into_response()
 }
 
-/// The session id in the cookies of a request, if the id is well-formed.
-fn session(cookies: &str) -> Option<String> {
-    let session = cookies.split("; ").find_map(|cookie| cookie.strip_prefix("session="))?;
+/// Tells a visitor how the earlier session under the key of `explanation` has ended.
+fn loss(explanation: &Explanation) -> &'static str {
+    if explanation.earlier_flush.is_some() {
+        "Your session was flushed"
+    } else if explanation.earlier_eviction.is_some() {
+        "Your session was evicted"
+    } else {
+        "Your session has expired or was deleted, or it belonged to an earlier cluster"
+    }
+}
+
+/// The session id in the cookie called `name`, if the id is well-formed.
+fn session(name: &str, cookies: &str) -> Option<String> {
+    let session =
+        cookies.split("; ").find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))?;
     let is_ours = session.len() == 32 && session.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_ours.then(|| session.to_owned())
 }
@@ -130,9 +165,9 @@ mod tests {
     #[test]
     fn a_forged_session_is_none() {
         let good = "0123456789abcdef0123456789abcdef";
-        assert_eq!(session(&format!("a=b; session={good}; c=d")), Some(good.to_owned()));
+        assert_eq!(session("session", &format!("a=b; session={good}; c=d")), Some(good.to_owned()));
         for cookies in ["", "a=b", "session=", "session=0123", &format!("session={good}0")] {
-            assert_eq!(session(cookies), None, "case: {cookies}");
+            assert_eq!(session("session", cookies), None, "case: {cookies}");
         }
     }
 }
