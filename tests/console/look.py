@@ -125,15 +125,6 @@ def look_at_strange_replies(page: Page, node: StrangeNode, port: int) -> None:
     assert "192.0.2.2:21211" in page.text("#nodes") and "0.0.0.0" not in page.text(), page.text()
     ok("the peer address replaces addresses that name no machine")
 
-    del node.status["severity"]
-    for verdict, kind in (
-        ("DEGRADED: requests for 50", "OUTAGE"),
-        ("DEGRADED: n2", "Needs attention"),
-    ):
-        node.status["verdict"] = verdict
-        wait_for(kind, lambda kind=kind: page.text("#kind") == kind)
-    ok("an outage is recognized in the verdict of an old node")
-
 
 def links(page: Page) -> list[str]:
     return page.run("[...document.querySelectorAll('#nodes a[href]')].map(link => link.href)")

@@ -4,7 +4,7 @@
 # usage: tests/console/run.sh          ends with "N passed, N failed"
 #        tests/console/run.sh DIR      also saves the pictures of the manual in DIR
 #
-# shards.py looks at two shards, of which one dies.
+# shards.py looks at two shards, of which one dies. failures.py follows the advice in each failure.
 # CONSOLE_PAGE=crates/raftcached/src/run/admin/console.html tries out a change without a build.
 set -uo pipefail
 

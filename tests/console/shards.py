@@ -7,28 +7,23 @@ Saves a picture of each state in DIR. RAFTCACHED_BIN and CONSOLE_PAGE are as in 
 
 import json
 import os
-import re
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
 from browser import Browser, Page, wait_for
-from cluster import HOST, Process, RaftCluster, Report
+from cluster import HOST, Process, RaftCluster
 from page_server import PageServer, fetch
+from scene import PATIENCE_S, Scene, report, see
 
 DESKTOP, PHONE = 1280, 375
 # As long as the name of a pod, and without a place for a line break.
 AGENT = "checkout" * 7
-# The node's history has a sample every 10 s, and an agent counts as silent after 12 s.
-PATIENCE_S = 30
 SINCE = r"for \d+ (s|min|min \d+ s)"
-
-report = Report()
 
 
 class Shard(RaftCluster):
@@ -42,15 +37,6 @@ class Shard(RaftCluster):
 
     def process(self, i: int, name: str, directory: str) -> Process:
         return super().process(i, self.names[i], directory)
-
-
-def see(claim: str, read: Callable[[], str], pattern: str) -> None:
-    """Checks that a text comes to match `pattern`."""
-    try:
-        found = wait_for(claim, lambda: re.search(pattern, read()), PATIENCE_S)
-        report.check(claim, True, repr(found[0] if found else ""))
-    except TimeoutError:
-        report.check(claim, False, f"no {pattern!r} in {read()!r}")
 
 
 class Console:
@@ -130,7 +116,7 @@ class Console:
         ]
         see_here("all six nodes are listed", "#nodes", f"(?s)^{''.join(rows)}$")
         see_here("the count includes the dead", "#connections", "3 of 6 nodes")
-        start = f"^Start the nodes of {self.other_title} .*n4, n5, n6"
+        start = f"^{self.other_title} is down, so start its nodes.* --admin {self.own.admin}"
         see_here("the first advice is to start them", "#advice", start)
         see_here("the stopped agent is named", "#down", f"{AGENT} .* {SINCE}: .*ended")
         see_here("the stopped agent keeps its row", "#agents", f"(?s){AGENT}.* {SINCE}: .*ended")
@@ -139,6 +125,13 @@ class Console:
         excess = self.page.run(f"{boxes}.map(box => box.scrollWidth - box.clientWidth)")
         report.check(f"{width} px: nothing scrolls sideways", excess == [0, 0, 0], excess)
         self.save("outage", width)
+
+    def follow_write_off(self, scene: Scene) -> None:
+        self.see("the last resort is shown", "#advice code:last-child", "shard write-off")
+        command = self.page.text("#advice code:last-child")
+        said = scene.type(command, "lost")
+        report.check(f"`{command}` works", said.endswith("exit status 0"), said[-200:])
+        self.see("all keys are served again", "#verdict", "OK: 3 voters")
 
     def wait_for_history(self) -> None:
         """Waits until the node has sampled some requests, which an outage would end."""
@@ -214,6 +207,7 @@ def main(pictures: str | None = None) -> None:
         console.look_at_dead_shard(DESKTOP)
         console.look_at_dead_shard(PHONE)
         console.look_at_history()
+        console.follow_write_off(Scene(stack, directory, browser))
 
 
 # Ends what the test has started if the test itself is told to end.
