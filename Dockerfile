@@ -8,7 +8,7 @@
 # Only instructions that every builder knows are used (no RUN --mount), so that the engine and the
 # docker-compose (version 1) of Debian 12 can build it. tests/docker/run.sh does.
 
-FROM rust:1.95-bookworm AS builder
+FROM rust:1.100-bookworm AS builder
 WORKDIR /src
 COPY . .
 # "dev" is built in a quarter of the time.

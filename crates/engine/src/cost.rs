@@ -133,7 +133,7 @@ impl StateMachine {
     pub fn cost(&self, body: &[u8]) -> u64 {
         let Some(batch) = Batch::unchecked(body) else { return 0 };
         // The bytes by which earlier commands of the batch may have grown an item.
-        let mut growth = SmallVec::<[(&[u8], u64); 8]>::new();
+        let mut growth = SmallVec::<(&[u8], u64), 8>::new();
         let mut total = body.len() as u64;
         for command in batch.commands() {
             let cost = command.cost();

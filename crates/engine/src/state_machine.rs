@@ -63,7 +63,7 @@ impl StateMachine {
         body: &[u8],
     ) -> Result<Applied, CorruptBatch> {
         let count = BatchHeader::decode(body)?.command_count as usize;
-        let mut commands = SmallVec::<[(u64, Command<'_>); 2]>::with_capacity(count);
+        let mut commands = SmallVec::<(u64, Command<'_>), 2>::with_capacity(count);
         let batch = Batch::decode_each(body, |it| commands.push((hash(it.key()), it)))?;
         self.use_up(index);
         self.raise_version(batch.header.version);

@@ -50,7 +50,7 @@ pub(crate) struct End {
     large_count: usize,
 }
 
-pub(crate) type Slices<'a> = SmallVec<[IoSlice<'a>; SLICE_COUNT_MAX]>;
+pub(crate) type Slices<'a> = SmallVec<IoSlice<'a>, SLICE_COUNT_MAX>;
 
 impl Output {
     pub(crate) fn new(hides_cas: bool, account: Account) -> Self {

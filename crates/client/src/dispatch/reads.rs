@@ -42,7 +42,7 @@ struct Request {
     ask_at: Instant,
     /// The term in which the last replica was asked.
     term: u64,
-    attempts: SmallVec<[Attempt; 2]>,
+    attempts: SmallVec<Attempt, 2>,
 }
 
 /// A request on one stream, without a reply.

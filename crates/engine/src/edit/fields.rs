@@ -42,7 +42,7 @@ pub fn hash_value<'a>(fields: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) ->
 }
 
 /// The parts of a value, to be stored one after the other.
-pub(crate) type Parts<'a> = SmallVec<[Cow<'a, [u8]>; 5]>;
+pub(crate) type Parts<'a> = SmallVec<Cow<'a, [u8]>, 5>;
 
 /// The fields of a hash that is being edited. Only those that the edit names are indexed, so that
 /// the others cost one pass and one copy.
@@ -78,7 +78,7 @@ impl<'a> Fields<'a> {
         steps: impl Iterator<Item = Step<'a>>,
     ) -> Option<Self> {
         let stored = Run::of_hash(value).filter(|_| flags == HASH_FLAGS)?;
-        let mut named = SmallVec::<[u64; 8]>::new();
+        let mut named = SmallVec::<u64, 8>::new();
         let mut sees_all = false;
         for step in steps {
             named.extend(step.field().map(digest));

@@ -14,10 +14,10 @@ use crate::slot::Slot;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Bucket {
     /// A byte of the hash of each item's key.
-    tags: SmallVec<[u8; ITEMS_INSIDE.next_power_of_two()]>,
+    tags: SmallVec<u8, { ITEMS_INSIDE.next_power_of_two() }>,
     /// All blocks but the last are full. With blocks of one size, an insert moves no item, and any
     /// bucket can reuse a freed block.
-    blocks: SmallVec<[Box<Block>; ITEMS_INSIDE / BLOCK_LEN]>,
+    blocks: SmallVec<Box<Block>, { ITEMS_INSIDE / BLOCK_LEN }>,
 }
 
 /// A block exactly fills the allocator's size class of 160 bytes.

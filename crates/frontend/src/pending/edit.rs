@@ -68,7 +68,7 @@ impl EditReply {
         let mut answers = answers_of(encoded);
         for shape in shapes {
             let of_command = answers.by_ref().take_while(|answer| *answer != Answer::End);
-            self.reply.answers(*shape, &of_command.collect::<SmallVec<[_; 16]>>(), out);
+            self.reply.answers(*shape, &of_command.collect::<SmallVec<_, 16>>(), out);
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::env::shared_result::Cell;
 
 /// One share for each thread.
 #[derive(Debug)]
-pub struct ThreadCells<T>(SmallVec<[ThreadCell<T>; 4]>);
+pub struct ThreadCells<T>(SmallVec<ThreadCell<T>, 4>);
 
 #[derive(Debug)]
 struct ThreadCell<T> {

@@ -15,7 +15,7 @@ pub struct Cell<T> {
 #[derive(Debug)]
 struct State<T> {
     result: Option<T>,
-    wakers: SmallVec<[Waker; 4]>,
+    wakers: SmallVec<Waker, 4>,
 }
 
 impl<T: Clone> Cell<T> {

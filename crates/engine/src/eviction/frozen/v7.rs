@@ -108,7 +108,7 @@ impl Rules {
         oldest: impl FnOnce(Class, Segment) -> Option<(Item, u64)>,
     ) -> Option<(Class, Item)> {
         let views = shortage.views.iter().filter(|view| view.bytes() != 0);
-        let views: SmallVec<[ClassView; 8]> = views.copied().collect();
+        let views: SmallVec<ClassView, 8> = views.copied().collect();
         let (class, segment) = self.choose(&views, shortage, reserves, clock)?;
         let (item, bytes) = oldest(class, segment)?;
         let from = views.iter().find(|view| view.class == class)?;
@@ -131,7 +131,7 @@ impl Rules {
             self.accounts.values_mut().for_each(|account| account.quota = 0);
             limit
         });
-        let mut candidates = SmallVec::<[Candidate; 16]>::new();
+        let mut candidates = SmallVec::<Candidate, 16>::new();
         for group in views.chunk_by(|one, other| one.class.group == other.class.group) {
             let number = group.first()?.class.group;
             let growth = writer.filter(|it| it.0.group == number).map_or(0, |it| it.1);
