@@ -6,7 +6,7 @@ use protocol::client::Dialect;
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     harness::stream::check(data, protocol::Protocol::Text);
     for dialect in [Dialect::Classic, Dialect::Meta] {
-        if let Ok(Some(found)) = dialect.parse_get(b"k", data) {
+        if let Ok(Some(found)) = dialect.parse_get(data) {
             assert!(found.value_len <= Some(1 << 30));
         }
     }

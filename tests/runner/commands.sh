@@ -86,6 +86,20 @@ beside_valkey() {
         PATH="$alias:$PATH" stage=cluster:redis cluster
 }
 
+beside_redis_versions() {
+    local package prefix except status=0
+    for package in redis-server={6.2,8.8} valkey-server=9.1; do
+        prefix="$target/sources/$package" except=()
+        [ -e "$prefix/bin/${package%=*}" ] ||
+            micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$package" || return 1
+        mkdir -p "$prefix/as-redis" && ln -sf "../bin/${package%=*}" "$prefix/as-redis/redis-server"
+        [ "$package" != redis-server=6.2 ] || except=(--except fields_with_a_ttl)
+        echo "$package"
+        PATH="$prefix/as-redis:$PATH" cluster "${except[@]}" || status=1
+    done
+    return "$status"
+}
+
 # Tests the ARM64 program of the release, or ARM64_BIN, beside the build under test and alone.
 on_arm64() {
     local program=${ARM64_BIN:-$scratch/bin/raftcached} emulated="$scratch/raftcached"

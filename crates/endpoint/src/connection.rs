@@ -18,6 +18,7 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::diagnosis::{NEEDS_PASSWORD, explain, refuse_binary_only};
 use crate::old_server::{OldItem, Request};
 use crate::redis::{Redis, RedisReply};
 
@@ -71,15 +72,22 @@ impl Connection {
         let mut connection = Self::connect(route).await?;
         // A Redis would execute the lines of a login, so it is asked something harmless first.
         let mut reply = connection.ask(Dialect::PROBE).await?;
+        if reply.starts_with(b"-DENIED") {
+            return Err(wrong_kind("the Redis is in protected mode, and serves only its own host"));
+        }
         if reply.starts_with(b"-") {
             connection.dialect = Dialect::Full;
             return connection.greet_redis(login).await.map(|()| connection);
         }
-        if !(reply == b"MN" || reply.split(|it| *it == b' ').any(|it| it.ends_with(b"ERROR"))) {
+        let is_error = reply.split(|it| *it == b' ').any(|it| it.ends_with(b"ERROR"));
+        if Dialect::of(&reply).is_err() && !is_error {
             return Err(wrong_kind("the server is neither a memcached nor a Redis"));
         }
         // A server that needs no login would store the password as an item.
-        if let Some(Login { user, password }) = login.filter(|_| reply != b"MN") {
+        if reply.starts_with(b"CLIENT_ERROR unauthenticated") {
+            let Some(Login { user, password }) = login else {
+                return Err(wrong_kind(NEEDS_PASSWORD));
+            };
             let said = format!("{user} {password}");
             let request = format!("set login 0 0 {}\r\n{said}\r\n", said.len());
             connection = Self::connect(route).await?;
@@ -90,8 +98,13 @@ impl Connection {
         }
         // A proxy may answer an unknown command with any error.
         if Dialect::of(&reply) == Ok(Dialect::Meta) {
-            let is_full = connection.ask(Dialect::FULL_PROBE).await? == b"MN";
-            connection.dialect = if is_full { Dialect::Full } else { Dialect::Meta };
+            connection.dialect = if connection.ask(Dialect::FULL_PROBE).await? == b"MN" {
+                Dialect::Full
+            } else if connection.ask(Dialect::BASE64_PROBE).await?.starts_with(b"CLIENT_ERROR") {
+                Dialect::EarlyMeta
+            } else {
+                Dialect::Meta
+            };
         }
         Ok(connection)
     }
@@ -105,7 +118,7 @@ impl Connection {
         Self { stream, dialect: Dialect::Classic, redis: None }
     }
 
-    async fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+    pub(crate) async fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
         self.send(request).await?;
         self.line().await
     }
@@ -149,7 +162,7 @@ pub(crate) fn wrong_kind(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, why.into())
 }
 
-async fn connect(route: &Route) -> io::Result<Box<dyn Duplex>> {
+pub(crate) async fn connect(route: &Route) -> io::Result<Box<dyn Duplex>> {
     let (address, tls) = match route {
         Route::Client { address, tls, .. } => (address, tls),
         Route::Operator(name) => {
@@ -176,10 +189,18 @@ pub struct BlockingConnection {
 }
 
 impl BlockingConnection {
-    /// Connects, logs in, and finds out which commands the server knows.
-    pub fn open(route: &Route) -> io::Result<Self> {
+    /// Connects, logs in, and finds out which commands the server knows. An error of the kind
+    /// `Unsupported` has the cause, and names the options that begin with `option`.
+    pub fn open(route: &Route, option: &str) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let connection = wait(&runtime, OPEN_WITHIN, Connection::open(route))?;
+        let opening = async {
+            tokio::select! {
+                opened = Connection::open(route) => opened,
+                error = refuse_binary_only(route) => Err(error),
+            }
+        };
+        let connection = wait(&runtime, OPEN_WITHIN, opening)
+            .map_err(|error| runtime.block_on(explain(error, route, option, true)))?;
         Ok(Self { connection, runtime })
     }
 

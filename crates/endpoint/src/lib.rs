@@ -7,6 +7,7 @@
 
 mod backend;
 mod connection;
+mod diagnosis;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod moving;
@@ -31,7 +32,7 @@ use crate::old_server::OldServer;
 
 pub use connection::{BlockingConnection, Login, Route};
 pub use old_server::OldItem;
-pub use redis::RedisReply;
+pub use redis::{RedisReply, counts_field_ttls};
 pub use standby::{Role, Standby, StandbyProcess, calls_for_new_replica};
 pub use stop::stop_node;
 

@@ -14,8 +14,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::OldServers;
-use crate::connection::{Connection, Route, wrong_kind};
-use crate::proof::{speaks_tls, tls_error};
+use crate::connection::{Connection, Route};
+use crate::diagnosis::explain;
 
 /// One old server, with its queue of requests.
 pub(crate) struct OldServer {
@@ -102,27 +102,16 @@ impl OldServer {
     /// Tries all that a move needs, on a new connection. An error that only an operator can mend
     /// has the kind `Unsupported`.
     pub(crate) async fn prove(&self) -> io::Result<()> {
-        let proof =
-            async { within(REPLY_WITHIN, self.open().await?.connection.prove_rights()).await };
+        let proof = async {
+            let mut connection = self.open().await?.connection;
+            if within(REPLY_WITHIN, connection.prove_rights()).await? {
+                within(REPLY_WITHIN, connection.move_own_item()).await?;
+            }
+            Ok(())
+        };
         let Err(error) = proof.await else { return Ok(()) };
-        let is_plain = matches!(self.route, Route::Client { tls: None, .. });
-        Err(match tls_error(&error) {
-            Some(why @ rustls::Error::AlertReceived(_)) => {
-                wrong_kind(format!("TLS fails ({why}): check --move-from-cert and --move-from-key"))
-            }
-            Some(why) => wrong_kind(format!("TLS fails ({why}): check --move-from-ca")),
-            None if error.to_string().contains("unauthenticated") => {
-                wrong_kind("the server needs a password: add --move-from-password")
-            }
-            // Only the start tries TLS, because a plaintext server takes it for a bad request.
-            None if is_plain
-                && self.agent.is_none()
-                && timeout(REPLY_WITHIN / 2, speaks_tls(&self.address)).await == Ok(true) =>
-            {
-                wrong_kind("the server needs TLS: add --move-from-ca")
-            }
-            None => error,
-        })
+        // Only the start probes, because a running agent repeats this proof every second.
+        Err(explain(error, &self.route, "--move-from", self.agent.is_none()).await)
     }
 
     /// Each connection has its own proof, because a name or a proxy may lead elsewhere at any time.
@@ -232,9 +221,9 @@ impl Connection {
         }
         let line = self.line().await?;
         if request == Request::Delete {
-            return parse_delete(key, &line).map(|()| None).map_err(io::Error::other);
+            return parse_delete(&line).map(|()| None).map_err(io::Error::other);
         }
-        let found = self.dialect.parse_get(key, &line).map_err(io::Error::other)?;
+        let found = self.dialect.parse_get(&line).map_err(io::Error::other)?;
         let Some(Found { flags, ttl, value_len, .. }) = found else { return Ok(None) };
         let value = match value_len {
             Some(len) => self.value(len, request == Request::Get && len <= value_len_max).await?,

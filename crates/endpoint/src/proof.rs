@@ -5,28 +5,33 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::sync::Arc;
 
 use engine::{Command, Database, Delete, Outcome, Unavailable};
 use replication::Agent;
-use rustls::{ClientConfig, RootCertStore};
 
 use crate::RedisReply;
-use crate::connection::{Connection, Route, wrong_kind};
+use crate::connection::{Connection, wrong_kind};
 use crate::moving::{LOCK_PREFIX, propose, take_lock};
 use crate::old_server::Request;
 
 impl Connection {
-    /// Tries the commands of a move on a key that no server has.
-    pub(crate) async fn prove_rights(&mut self) -> io::Result<()> {
+    /// Tries the commands of a move on a key that no server has. Returns whether the user may move
+    /// a string under such a key, and not only the keys or the hashes of its application.
+    pub(crate) async fn prove_rights(&mut self) -> io::Result<bool> {
         let key = unique_key();
         let Some(redis) = self.redis else {
             self.finds(Request::Get, &key).await?;
-            return self.finds(Request::Delete, &key).await.map(drop);
+            return self.finds(Request::Delete, &key).await.map(|_| true);
         };
         if redis.is_replica {
             return Err(wrong_kind(
                 "a replica cannot delete the items that move: name the primary",
+            ));
+        }
+        if redis.has_field_ttls {
+            return Err(wrong_kind(
+                "the Redis has hash fields with their own TTL, which would never expire here: \
+                 copy the other keys with import --prefix",
             ));
         }
         let names = ["GET", "HGETALL", "TYPE", "PTTL", "DEL"];
@@ -45,7 +50,36 @@ impl Connection {
         });
         // One of the two reads is enough for an application that has only strings, or only hashes.
         let (string, hash) = (errors.next().flatten(), errors.next().flatten());
-        hash.and(string).or(errors.flatten().next()).map_or(Ok(()), Err)
+        hash.and(string).or(errors.flatten().next()).map_or(Ok(()), Err)?;
+        let mut replies = names.iter().zip(&replies);
+        Ok(replies.all(|(name, reply)| *name == "HGETALL" || !reply.is_forbidden()))
+    }
+
+    /// Stores an item, and takes it out with the requests of a move, because a hit has other replies
+    /// than a miss. A server that refuses the item passes, because no move needs to store one.
+    pub(crate) async fn move_own_item(&mut self) -> io::Result<()> {
+        let key = unique_key();
+        let is_stored = if self.redis.is_some() {
+            let set = [(Database::FIRST, vec![&b"SET"[..], &key, b"1", b"EX", b"60"])];
+            self.redis_ask(&set).await?.first().and_then(RedisReply::text).is_some()
+        } else {
+            self.ask(&[b"set ", &key[..], b" 0 60 1\r\n1\r\n"].concat()).await? == b"STORED"
+        };
+        if !is_stored {
+            return Ok(());
+        }
+        let requests = [Request::Look, Request::Get, Request::Delete, Request::Look];
+        let (mut out, mut found) = (Vec::new(), Vec::new());
+        requests.iter().for_each(|request| self.put(*request, &key, &mut out));
+        self.send(&out).await?;
+        for request in requests {
+            found.push(self.reply(request, &key, 1).await?);
+        }
+        match &found[..] {
+            [Some(_), Some(item), _, None] if item.value.as_deref() == Some(b"1") => Ok(()),
+            [.., Some(_)] => Err(io::Error::other("the server keeps a test item after its delete")),
+            _ => Err(io::Error::other("the server does not return a test item that it has stored")),
+        }
     }
 
     /// Whether a key pattern of the Redis user allows writes; `None` if the server does not tell.
@@ -105,23 +139,6 @@ fn allows_writes(rules: &RedisReply) -> bool {
         (Some(b"selectors"), _) => value.list().iter().any(allows_writes),
         _ => false,
     })
-}
-
-/// The error of TLS behind `error`, if any.
-pub(crate) fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
-    error.get_ref()?.downcast_ref()
-}
-
-/// Whether the server shows a certificate. To a plaintext request, such a server gives no reason.
-pub(crate) async fn speaks_tls(address: &str) -> bool {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let Ok(config) = config else { return false };
-    let tls = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-    let route = Route::Client { address: address.to_owned(), login: None, tls: Some(tls.into()) };
-    let error = Connection::open(&route).await.err();
-    matches!(error.as_ref().and_then(tls_error), Some(rustls::Error::InvalidCertificate(_)))
 }
 
 fn unique_key() -> Vec<u8> {

@@ -9,6 +9,7 @@ use engine::{Database, Expiry, HASH_FLAGS, hash_value};
 use protocol::RespReply;
 
 use crate::connection::{Connection, Login, wrong_kind};
+use crate::diagnosis::NEEDS_PASSWORD;
 use crate::old_server::{OldItem, Request};
 
 /// The state of a connection to a Redis.
@@ -19,6 +20,8 @@ pub(crate) struct Redis {
     /// Whether further databases may have keys, which this user cannot select.
     hides_databases: bool,
     pub(crate) is_replica: bool,
+    /// Whether the server had told of hash fields with a TTL when the connection was opened.
+    pub(crate) has_field_ttls: bool,
     /// The database after the requests that were sent, and after those whose replies were read.
     sent_to: Database,
     read_from: Database,
@@ -123,8 +126,9 @@ impl Connection {
         if has("_mode:sentinel") || has("_mode:cluster") || has("cluster_enabled:1") {
             return Err(wrong_kind("a Sentinel or a Redis Cluster is no source: name one primary"));
         }
-        let redis = Redis { is_replica: has("role:slave"), ..self.find_databases(&info).await? };
-        self.redis = Some(redis);
+        let (is_replica, has_field_ttls) = (has("role:slave"), info.lines().any(counts_field_ttls));
+        self.redis =
+            Some(Redis { is_replica, has_field_ttls, ..self.find_databases(&info).await? });
         Ok(())
     }
 
@@ -161,6 +165,9 @@ impl Connection {
         match self.element(TEXT_LEN_MAX).await? {
             Element::Bulk(Some(text)) => return Ok(String::from_utf8_lossy(&text).into_owned()),
             Element::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR unknown") => {}
+            Element::Error(why) if why.starts_with("NOAUTH") => {
+                return Err(wrong_kind(format!("{NEEDS_PASSWORD} ({why})")));
+            }
             Element::Error(why) if why.starts_with("NO") => {
                 return Err(wrong_kind(format!("the Redis refuses INFO: {why}")));
             }
@@ -295,13 +302,18 @@ impl Connection {
         if let Element::Bulk(bytes) = reply { Ok(bytes) } else { Err(unexpected(&reply)) }
     }
 
-    /// Keeps a string of up to `len_max` bytes.
+    /// Keeps a string of up to `len_max` bytes. A server that runs a long script or loads its data
+    /// gives an error of the kind `ResourceBusy`, so that no caller takes that for a refusal.
     async fn element(&mut self, len_max: u64) -> io::Result<Element> {
         let line = self.line().await?;
         let (kind, rest) = line.split_first().unwrap_or((&0, &[]));
         let number = str::from_utf8(rest).ok().and_then(|it| it.parse::<i64>().ok());
         Ok(match (kind, number, number.and_then(|it| u64::try_from(it).ok())) {
             (b'+', ..) => Element::Status(rest.to_vec()),
+            (b'-', ..) if rest.starts_with(b"BUSY ") || rest.starts_with(b"LOADING ") => {
+                let why = format!("the Redis replies {}", rest.escape_ascii());
+                return Err(io::Error::new(io::ErrorKind::ResourceBusy, why));
+            }
             (b'-', ..) => Element::Error(rest.escape_ascii().to_string()),
             (b':', Some(number), _) => Element::Number(number),
             (b'$' | b'*', Some(-1), _) => Element::Null,
@@ -321,6 +333,13 @@ impl OldItem {
             None
         }
     }
+}
+
+/// Whether a line of `INFO` counts keys with fields that expire, as Redis 7.4 and Valkey 9 have.
+pub fn counts_field_ttls(line: &str) -> bool {
+    line.split(',').filter_map(|it| it.split_once('=')).any(|(name, count)| {
+        matches!(name, "subexpiry" | "keys_with_volatile_items") && count != "0"
+    })
 }
 
 fn put_command(words: &[&[u8]], out: &mut Vec<u8>) {

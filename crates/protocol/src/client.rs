@@ -1,7 +1,7 @@
 //! The client's side of the text protocol, as far as copying items needs it.
 //!
-//! Servers from version 1.6 on are asked with meta commands, which report TTLs and can name any key.
-//! Older ones get `gets` and `delete`.
+//! Servers from version 1.6 on are asked with meta commands, which report TTLs, and from 1.6.10 on
+//! can name any key. Older ones get `gets` and `delete`.
 
 use std::time::Duration;
 
@@ -15,7 +15,9 @@ use crate::words::Words;
 pub enum Dialect {
     /// Only the classic commands.
     Classic,
-    /// The meta commands, too.
+    /// Also `mg` as in memcached 1.6.0 to 1.6.9, which have no base64 keys and another `ms`.
+    EarlyMeta,
+    /// The meta commands in their final form.
     Meta,
     /// Also `xg`, `xs` and `xd` of raftcached, which express every key and lifetime.
     Full,
@@ -56,6 +58,9 @@ impl Dialect {
     pub const PROBE: &[u8] = b"mn\r\n";
     /// The request to which a server with meta commands replies `MN` if it is [`Dialect::Full`].
     pub const FULL_PROBE: &[u8] = b"xn\r\n";
+    /// The request to which a server with meta commands replies `CLIENT_ERROR` if it is
+    /// [`Dialect::EarlyMeta`]. The key is `raftcached`.
+    pub const BASE64_PROBE: &[u8] = b"mg cmFmdGNhY2hlZA== u b\r\n";
     /// The longest reply line: a key of 250 bytes in percent encoding, and numbers.
     pub const LINE_LEN_MAX: u64 = 4096;
     /// memcached reads an exptime above these 30 days as a date.
@@ -71,7 +76,8 @@ impl Dialect {
     pub fn of(line: &[u8]) -> Result<Self, Unexpected> {
         match line {
             b"MN" => Ok(Self::Meta),
-            b"ERROR" => Ok(Self::Classic),
+            // `EN` is from 1.5.19 to 1.5.22, whose draft of the meta commands has another syntax.
+            b"ERROR" | b"EN" => Ok(Self::Classic),
             _ => Err(Unexpected(line.into())),
         }
     }
@@ -79,7 +85,7 @@ impl Dialect {
     /// Whether a request can name `key`. Spaces and control bytes need base64, which is longer.
     pub fn can_name(self, key: &[u8]) -> bool {
         match self {
-            Self::Classic => is_plain(key),
+            Self::Classic | Self::EarlyMeta => is_plain(key),
             Self::Meta => is_plain(key) || key.len().div_ceil(3) * 4 <= KEY_LEN_MAX,
             Self::Full => true,
         }
@@ -90,7 +96,7 @@ impl Dialect {
     pub fn put_get(self, key: &[u8], wants_value: bool, out: &mut Vec<u8>) {
         match self {
             Self::Classic => out.extend([b"gets ", key, b"\r\n"].concat()),
-            Self::Meta | Self::Full => {
+            Self::EarlyMeta | Self::Meta | Self::Full => {
                 // With `u`, the read does not count as a use, and leaves the eviction order alone.
                 self.put_meta(b'g', key, if wants_value { "v f t c u" } else { "t c u" }, out);
             }
@@ -143,19 +149,19 @@ impl Dialect {
         }
     }
 
-    /// Reads the first line of the reply to a get of `key`, without its end; `None` is a miss.
+    /// Reads the first line of the reply to a get, without its end; `None` is a miss.
     ///
     /// # Errors
     ///
     /// If the server reports an error, or the line is malformed.
-    pub fn parse_get(self, key: &[u8], line: &[u8]) -> Result<Option<Found>, Unexpected> {
+    pub fn parse_get(self, line: &[u8]) -> Result<Option<Found>, Unexpected> {
         let mut words = Words::new(line);
-        let found = match (self, words.next().unwrap_or_default()) {
-            (Self::Classic, b"END") | (Self::Meta | Self::Full, b"EN") => return Ok(None),
-            _ if self != Self::Full && lacks_base64(key, line) => return Ok(None),
-            (Self::Classic, b"VALUE") => classic_item(words),
-            (Self::Meta | Self::Full, b"HD") => meta_item(None, words),
-            (Self::Meta | Self::Full, b"VA") => {
+        let found = match (self == Self::Classic, words.next().unwrap_or_default()) {
+            (true, b"END") | (false, b"EN") => return Ok(None),
+            (true, b"VALUE") => classic_item(words),
+            // `OK` is from memcached before 1.6.10, or with `-o meta_response_old`.
+            (false, b"HD" | b"OK") => meta_item(None, words),
+            (false, b"VA") => {
                 words.next().and_then(number).and_then(|len| meta_item(Some(len), words))
             }
             _ => None,
@@ -168,19 +174,19 @@ impl Dialect {
     pub fn value_end(self) -> &'static [u8] {
         match self {
             Self::Classic => b"\r\nEND\r\n",
-            Self::Meta | Self::Full => b"\r\n",
+            Self::EarlyMeta | Self::Meta | Self::Full => b"\r\n",
         }
     }
 }
 
-/// Checks the reply to a delete of `key`: the item is gone, whether it was there or not.
+/// Checks the reply to a delete: the item is gone, whether it was there or not.
 ///
 /// # Errors
 ///
 /// If the server reports an error.
-pub fn parse_delete(key: &[u8], line: &[u8]) -> Result<(), Unexpected> {
-    let is_gone = matches!(line, b"DELETED" | b"HD" | b"NOT_FOUND" | b"NF");
-    if is_gone || lacks_base64(key, line) { Ok(()) } else { Err(Unexpected(line.into())) }
+pub fn parse_delete(line: &[u8]) -> Result<(), Unexpected> {
+    let is_gone = matches!(line, b"DELETED" | b"HD" | b"OK" | b"NOT_FOUND" | b"NF");
+    if is_gone { Ok(()) } else { Err(Unexpected(line.into())) }
 }
 
 /// Reads a decimal number.
@@ -190,11 +196,6 @@ pub fn number(word: &[u8]) -> Option<u64> {
 
 fn is_plain(key: &[u8]) -> bool {
     key.iter().all(|byte| b' ' < *byte && *byte != 0x7f)
-}
-
-/// Early releases of memcached 1.6 have meta commands without base64.
-fn lacks_base64(key: &[u8], reply: &[u8]) -> bool {
-    !is_plain(key) && reply.starts_with(b"CLIENT_ERROR")
 }
 
 /// `KEY FLAGS LENGTH CAS`.
@@ -233,16 +234,17 @@ mod tests {
                 "HD f7 t60 c9 W",
                 Some(Found { ttl: minute, value_len: None, ..found }),
             ),
+            (Dialect::EarlyMeta, "OK f7 t-1 c9", Some(Found { value_len: None, ..found })),
             (Dialect::Meta, "EN", None),
             (Dialect::Classic, "VALUE k 7 5 9", Some(Found { ttl: Ttl::Unknown, ..found })),
             (Dialect::Classic, "END", None),
         ] {
-            assert_eq!(dialect.parse_get(b"k", line.as_bytes()), Ok(want), "{line}");
+            assert_eq!(dialect.parse_get(line.as_bytes()), Ok(want), "{line}");
         }
         for line in ["", "VA", "VA x", "VA 9999999999", "VALUE k 7", "VALUE k 7 -5", "CLIENT_ERROR"]
         {
             for dialect in [Dialect::Classic, Dialect::Meta] {
-                assert!(dialect.parse_get(b"k", line.as_bytes()).is_err(), "{line}");
+                assert!(dialect.parse_get(line.as_bytes()).is_err(), "{line}");
             }
         }
     }

@@ -1,59 +1,10 @@
-//! Import from servers that need TLS and a password, or that lack the meta commands.
+//! Import from servers that need TLS, a certificate or a password.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _, copy};
-use std::net::{TcpListener, TcpStream};
 use std::process::Command;
-use std::thread;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{
-    Agent, Certificates, Cluster, ClusterOptions, StockMemcached, TextClient, alone, binary, lacks,
-};
-
-/// Method: a proxy in front of a memcached refuses the probe `mn`, as versions 1.4 and 1.5 do.
-#[test]
-#[ignore = "run by tests/run"]
-fn a_memcached_without_meta_commands() -> Result<()> {
-    if lacks("memcached") {
-        return Ok(());
-    }
-    let _alone = alone();
-    let (stock, cluster) = (StockMemcached::start(1)?, Cluster::start(3)?);
-    let mut old = TextClient::connect(stock.client_port(0))?;
-    for number in 0..500 {
-        old.set(&format!("session:{number}"), number, 1_000, b"cart=1")?;
-    }
-    old.set("for-ever", 0, 0, b"")?;
-    let proxy = TcpListener::bind("127.0.0.1:0")?;
-    let (port, server) = (proxy.local_addr()?.port(), stock.client_port(0));
-    let serving = thread::spawn(move || forward(&proxy.accept()?.0, server));
-    import(&cluster, &[format!("--from=127.0.0.1:{port}")])?;
-    serving.join().map_err(|_| anyhow::anyhow!("the proxy panicked"))??;
-    let mut new = TextClient::connect(cluster.client_port(0))?;
-    for number in 0..500 {
-        let item = new.get(&format!("session:{number}"))?.context("an item is missing")?;
-        ensure!((item.flags, &item.value[..]) == (number, b"cart=1"), "{item:?}");
-    }
-    let left = new.ask("mg session:1 t")?;
-    ensure!(left.starts_with("HD t9") || left == "HD t1000", "it ends at another time: {left}");
-    ensure!(new.ask("mg for-ever t")? == "HD t-1", "it never ends in the memcached");
-    cluster.finish()
-}
-
-/// Answers the first line, and passes everything else on.
-fn forward(client: &TcpStream, server: u16) -> Result<()> {
-    let (mut reader, mut writer) = (BufReader::new(client.try_clone()?), client.try_clone()?);
-    let mut line = String::new();
-    reader.read_line(&mut line)?;
-    ensure!(line == "mn\r\n", "{line}");
-    writer.write_all(b"ERROR\r\n")?;
-    let server = TcpStream::connect(("127.0.0.1", server))?;
-    let mut replies = server.try_clone()?;
-    thread::spawn(move || copy(&mut replies, &mut writer));
-    copy(&mut reader, &mut &server)?;
-    Ok(())
-}
+use cluster_tests::{Agent, Certificates, Cluster, ClusterOptions, TextClient, alone, binary};
 
 /// Method: the source speaks TLS, and wants a password.
 #[test]
@@ -72,6 +23,8 @@ fn a_server_with_tls_and_a_password() -> Result<()> {
     let source = Cluster::start_with(options)?;
     let from = format!("--from=localhost:{}", source.client_port(0));
     let tls = format!("--from-ca={}", path("ca", "crt"));
+    let refused = import(&cluster, std::slice::from_ref(&from)).err().context("without TLS")?;
+    ensure!(refused.to_string().contains("add --from-ca"), "{refused}");
     let refused =
         import(&cluster, &[from.clone(), tls.clone()]).err().context("without a password")?;
     ensure!(refused.to_string().contains("--from-password"), "{refused}");

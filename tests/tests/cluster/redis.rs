@@ -21,7 +21,7 @@ use cluster_tests::{
 };
 
 /// Starts an agent of `cluster` that also listens for Redis clients, and returns that port.
-fn agent(cluster: &Cluster, options: &str) -> Result<(Agent, u16)> {
+pub(crate) fn agent(cluster: &Cluster, options: &str) -> Result<(Agent, u16)> {
     let port = free_port()?;
     let options = format!("--redis-listen 127.0.0.1:{port} {options}");
     Ok((Agent::start(&cluster.peers(1), cluster.dir(), &options)?, port))

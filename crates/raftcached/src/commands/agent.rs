@@ -1,12 +1,10 @@
 //! `raftcached agent`: checks the options, and runs an agent with them.
 
-mod client_certificate;
-
 use endpoint::OldServers;
 
 use crate::commands::cli::AgentOptions;
 use crate::commands::drop_in;
-use crate::commands::transfer::access;
+use crate::commands::transfer::{access, client_certificate};
 use crate::config::is_node_name;
 use crate::config::node_options::NodeOptions;
 use crate::config::options::Options;
@@ -61,11 +59,8 @@ fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
     let Some(HostPorts(addresses)) = &options.move_from else { return Ok(None) };
     let (password, ca) = (options.move_from_password.as_deref(), options.move_from_ca.as_deref());
     let mut tls = ca.map(|path| access::tls("--move-from-ca", path)).transpose()?;
-    if let (Some(tls), Some(chain), Some(key)) =
-        (&mut tls, &options.move_from_cert, &options.move_from_key)
-    {
-        client_certificate::add(std::sync::Arc::make_mut(tls), chain, key)?;
-    }
+    let (chain, key) = (options.move_from_cert.as_deref(), options.move_from_key.as_deref());
+    client_certificate::add(tls.as_mut(), "--move-from", chain, key)?;
     Ok(Some(OldServers {
         addresses: addresses.iter().map(ToString::to_string).collect(),
         login: password.map(|path| access::login("--move-from-password", path)).transpose()?,

@@ -71,7 +71,7 @@ fn ask_all() -> Vec<Facts> {
 }
 
 fn ask(route: &Route) -> Option<Facts> {
-    let mut connection = BlockingConnection::open(route).ok()?;
+    let mut connection = BlockingConnection::open(route, "--admin").ok()?;
     connection.send(b"stats cluster\r\n").ok()?;
     let next = || {
         let line = connection.line().ok()?.escape_ascii().to_string();

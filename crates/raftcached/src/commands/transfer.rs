@@ -12,6 +12,7 @@
 pub(crate) mod access;
 mod backup;
 mod batch;
+pub(crate) mod client_certificate;
 mod cluster;
 mod delete;
 mod disk;

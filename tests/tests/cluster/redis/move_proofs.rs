@@ -36,6 +36,12 @@ fn only_the_right_certificates_and_rights_make_an_agent_ready() -> Result<()> {
     check_refused(&cluster, &tls.replace("own/ca", "other/ca"), "check --move-from-ca")?;
     check_refused(&cluster, &format!("{keyless}/redis.key"), "does not belong")?;
     check_refused(&cluster, &format!("{keyless}/app.crt"), "no unencrypted private key")?;
+    old.ask("SET imported v")?;
+    let import = format!("import {tls} --to 127.0.0.1:{}", cluster.client_port(0));
+    cluster.run(&import.replace("--move-from", "--from"))?.check(1, "--from-cert and")?;
+    let import = format!("import {keyless}/app.key --to 127.0.0.1:{}", cluster.client_port(0));
+    cluster.run(&import.replace("--move-from", "--from"))?.check(0, "1 items copied")?;
+    old.ask("DEL imported")?;
     std::fs::write(cluster.dir().join("login"), "app:secret")?;
     let all = format!("{keyless}/app.key --move-from-password {dir}/login");
     for rights in ["~* +@read +info", "~s:* +@read +info", "%R~* +@all"] {

@@ -7,17 +7,17 @@ use cluster_tests::{
     Cluster, Fleet, RespClient, RespValue, Said, alone, free_port, lacks, wait_for,
 };
 
-use super::{RedisServer, agent, pipeline};
+use super::{RedisServer, agent, pipeline, run};
 use crate::backup::{client, start};
 use crate::moving_in::following::{Follower, values};
 
 impl RedisServer {
-    fn with(node: &Fleet, options: &str) -> Result<Self> {
+    pub(crate) fn with(node: &Fleet, options: &str) -> Result<Self> {
         Self::start(node.dir(), &options.split_whitespace().collect::<Vec<_>>())
     }
 
     /// Runs commands that are separated by semicolons.
-    fn run(&self, commands: &str) -> Result<Vec<RespValue>> {
+    pub(crate) fn run(&self, commands: &str) -> Result<Vec<RespValue>> {
         let commands: Vec<_> = commands.split("; ").map(String::from).collect();
         pipeline(&mut RespClient::connect(self.port)?, &commands)
     }
@@ -34,12 +34,12 @@ impl RedisServer {
         Ok(lines.find_map(|it| it.strip_prefix(name)?.strip_prefix(':')).unwrap_or("").to_owned())
     }
 
-    fn import(&self, node: &Fleet, options: &str) -> Result<Said> {
+    pub(crate) fn import(&self, node: &Fleet, options: &str) -> Result<Said> {
         node.run(&format!("import --from 127.0.0.1:{} --to {} {options}", self.port, client(node)))
     }
 
     /// Creates a user, and returns the option with which `import` logs in.
-    fn user(&self, node: &Fleet, rights: &str) -> Result<String> {
+    pub(crate) fn user(&self, node: &Fleet, rights: &str) -> Result<String> {
         self.run(&format!("ACL SETUSER mover reset on >secret {rights}"))?;
         std::fs::write(node.dir().join("password"), "mover:secret")?;
         Ok(format!("--from-password {}/password", node.dir().display()))
@@ -105,6 +105,15 @@ fn status_0_means_complete() -> Result<()> {
     let redis = RedisServer::with(&node, "")?;
     redis.run("SET sess:1 a; HSET sess:2 user b; SET other c; SELECT 1; SET sess:3 d")?;
     redis.import(&node, "--check")?.check(0, "ready to import 4 items")?;
+    for (filter, cause) in [
+        ("--prefix sess:*", "leave out the *"),
+        ("--prefix other --prefix sess:*", "leave out the *"),
+        ("--prefix session:", "no key matches"),
+        ("--database 5", "no key matches"),
+    ] {
+        redis.import(&node, &format!("{filter} --check"))?.check(1, cause)?;
+        redis.import(&node, filter)?.check(1, cause)?;
+    }
     redis.fill(2, "page:", 100, 100_000)?;
     redis.import(&node, "--check")?.check(1, "raise -m")?;
     redis.import(&node, "")?.check(1, "raise -m")?;
@@ -186,6 +195,42 @@ fn follow_survives_the_day_of_its_source() -> Result<()> {
     drop(redis);
     import.end()?.check(1, "the last changes of the source may be missing")?;
     other.finish()?;
+    node.finish()
+}
+
+/// Method: ten users log out right before each event. The statistics are reset before the script,
+/// so that only the notifications prove those logouts.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_backup_and_a_long_script_undo_no_logout() -> Result<()> {
+    let _alone = alone();
+    if lacks("redis-server") || lacks("redis-cli") {
+        return Ok(());
+    }
+    let node = Cluster::start(1)?;
+    let options = "--lua-time-limit 20 --repl-diskless-sync-delay 0 --notify-keyspace-events Eg";
+    let redis = RedisServer::with(&node, options)?;
+    ["a:", "b:", "c:"].iter().try_for_each(|prefix| redis.fill(0, prefix, 10, 1))?;
+    let keys = |prefix| Vec::from_iter((0..10).map(|it| format!("{prefix}:{it}"))).join(" ");
+    let import = Follower::start(redis.port, &node, "")?;
+    let wait_round = || import.wait_round(|key| redis.run(&format!("SET {key} 1")).map(drop));
+    wait_round()?;
+    let id = redis.info("master_replid")?;
+    redis.run(&format!("DEL {}", keys("a")))?;
+    run("redis-cli", redis.port, &format!("--rdb {}/backup.rdb", node.dir().display()))?;
+    ensure!(redis.info("master_replid")? != id, "the backup has kept the replication id");
+    wait_round()?;
+    let script = RespClient::connect(redis.port)?;
+    let commands = format!("DEL {}\r\nCONFIG RESETSTAT\r\nEVAL 'while 1 do end' 0\r\n", keys("b"));
+    script.send(commands.as_bytes())?;
+    import.wait_says("reconnecting")?;
+    redis.run("SCRIPT KILL")?;
+    import.wait_says("reconnected")?;
+    let said = import.end()?;
+    let left = ["a", "b", "c"].map(|it| Ok(values(&node, &keys(it))?.matches('x').count()));
+    let left = left.into_iter().collect::<Result<Vec<_>>>()?;
+    ensure!(left == [0, 0, 10], "sessions after the backup, after the script, in use: {left:?}");
+    said.check(0, "BUSY")?;
     node.finish()
 }
 

@@ -1,5 +1,6 @@
 //! The way to a server: its client port with password and TLS, or its operator socket.
 
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
+use super::client_certificate;
 use crate::commands::http;
 use crate::config::values::HostPort;
 use crate::config::{ADMIN_PORT_OFFSET, CLIENT_PORT, LOOPBACK};
@@ -28,6 +30,14 @@ pub(crate) struct Source {
     /// For a public CA, name the system bundle, such as /etc/ssl/certs/ca-certificates.crt.
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
+
+    /// Client certificate chain for the server at --from, in PEM
+    #[arg(long, value_name = "FILE", requires_all = ["from_ca", "from_key"])]
+    from_cert: Option<PathBuf>,
+
+    /// Private key of --from-cert, in PEM
+    #[arg(long, value_name = "FILE", requires = "from_cert")]
+    from_key: Option<PathBuf>,
 }
 
 /// The options that select the cluster to which items are written.
@@ -45,10 +55,19 @@ pub(crate) struct Target {
     #[arg(long, value_name = "FILE")]
     to_ca: Option<PathBuf>,
 
+    /// Client certificate chain for the server at --to, in PEM
+    #[arg(long, value_name = "FILE", requires_all = ["to_ca", "to_key"])]
+    to_cert: Option<PathBuf>,
+
+    /// Private key of --to-cert, in PEM
+    #[arg(long, value_name = "FILE", requires = "to_cert")]
+    to_key: Option<PathBuf>,
+
     /// Admin address of a local node or agent, instead of --to; needs no password
     ///
     /// RAFTCACHED_ADMIN applies if no option names a server.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["to", "to_password", "to_ca"])]
+    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(conflicts_with_all = ["to", "to_password", "to_ca", "to_cert", "to_key"])]
     admin: Option<HostPort>,
 }
 
@@ -60,6 +79,8 @@ pub(super) struct Access {
     address: Option<HostPort>,
     password: Option<PathBuf>,
     ca: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
     admin: Option<HostPort>,
 }
 
@@ -85,8 +106,9 @@ pub(super) fn admin_of_environment() -> anyhow::Result<Option<HostPort>> {
 
 impl Source {
     pub(super) fn at(&self, address: Option<HostPort>, admin: Option<HostPort>) -> Access {
-        let Self { from_password: password, from_ca: ca } = self.clone();
-        Access { option: "--from", address, password, ca, admin }
+        let Self { from_password: password, from_ca: ca, from_cert: cert, from_key: key } =
+            self.clone();
+        Access { option: "--from", address, password, ca, cert, key, admin }
     }
 }
 
@@ -96,21 +118,29 @@ impl Target {
     }
 
     pub(super) fn access(&self) -> Access {
-        let Self { to: address, to_password: password, to_ca: ca, admin } = self.clone();
-        Access { option: "--to", address, password, ca, admin }
+        let Self {
+            to: address,
+            to_password: password,
+            to_ca: ca,
+            to_cert: cert,
+            to_key: key,
+            admin,
+        } = self.clone();
+        Access { option: "--to", address, password, ca, cert, key, admin }
     }
 }
 
 impl Access {
     pub(super) fn connect(&self) -> anyhow::Result<Link> {
-        let (address, route) = self.route()?;
+        let (address, mut route) = self.route()?;
+        if let Route::Client { tls, .. } = &mut route {
+            let (chain, key) = (self.cert.as_deref(), self.key.as_deref());
+            client_certificate::add(tls.as_mut(), self.option, chain, key)?;
+        }
         let is_operator = matches!(route, Route::Operator(_));
-        match BlockingConnection::open(&route) {
+        match BlockingConnection::open(&route, self.option) {
             Ok(connection) => Ok(Link { connection, address, is_operator }),
-            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                bail!("cannot connect to {address}: {error}")
-            }
-            Err(error) => bail!("cannot connect to {address}: {error}; {}", self.advice()),
+            Err(error) => bail!("cannot connect to {address}: {error}{}", self.advice(&error)),
         }
     }
 
@@ -146,14 +176,21 @@ impl Access {
         self.address.is_none()
     }
 
-    /// The remedies for a server that does not let this client in.
-    pub(super) fn advice(&self) -> String {
-        let option = self.option;
-        format!(
-            "for a password use {option}-password, and for TLS {option}-ca; or run this with sudo \
-             on the machine of a node or an agent, or in its container, with --admin unless its \
-             ports are the defaults"
-        )
+    /// The remedies that `error` does not name.
+    fn advice(&self, error: &std::io::Error) -> String {
+        let (option, kind) = (self.option, error.kind());
+        if matches!(kind, ErrorKind::ConnectionRefused | ErrorKind::ResourceBusy) {
+            return String::new();
+        }
+        // A server that misses a certificate may reset the connection before its alert is read.
+        if kind != ErrorKind::Unsupported && self.ca.is_some() && self.cert.is_none() {
+            return format!(
+                "; if it needs a client certificate, add {option}-cert and {option}-key"
+            );
+        }
+        "; if it is a node or an agent, you can run this with sudo on its machine, or in its \
+         container, with --admin unless its ports are the defaults"
+            .to_owned()
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) struct BackupOptions {
     ///
     /// RAFTCACHED_ADMIN applies if no option names a server.
     #[arg(long, value_name = "HOST:PORT")]
-    #[arg(conflicts_with_all = ["from", "from_password", "from_ca"])]
+    #[arg(conflicts_with_all = ["from", "from_password", "from_ca", "from_cert", "from_key"])]
     admin: Option<HostPort>,
 }
 

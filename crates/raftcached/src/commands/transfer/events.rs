@@ -5,10 +5,10 @@
 //! the messages as they come, because those that wait in the Redis count towards its `maxmemory`.
 
 use std::collections::HashSet;
+use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
 use endpoint::RedisReply;
 use engine::Database;
 use xxhash_rust::xxh3::xxh3_128;
@@ -26,7 +26,9 @@ pub(super) struct Events {
 
 /// The handle of the thread, which ends when the handle is dropped.
 pub(super) struct Subscription {
-    requests: Sender<Sender<Events>>,
+    requests: Sender<Sender<io::Result<Events>>>,
+    /// The source's instance when the subscription began.
+    pub(super) instance: Option<String>,
     pub(super) tracks_writes: bool,
     /// Whether the configuration is known to announce deletes.
     pub(super) hears_deletes: bool,
@@ -104,45 +106,51 @@ impl Subscription {
         }
         let (requests, requested) = channel();
         std::thread::Builder::new().spawn(move || listen(link, &requested, tracks_writes))?;
-        Ok(Some(Self { requests, tracks_writes, hears_deletes: may_hear && announces }))
+        let (instance, hears_deletes) = (instance.map(str::to_owned), may_hear && announces);
+        Ok(Some(Self { requests, instance, tracks_writes, hears_deletes }))
     }
 
-    /// The events from the last call until now; `None` if the connection has failed.
-    pub(super) fn take(&self) -> Option<Events> {
+    /// The events from the last call until now. Only after `ResourceBusy` can a later call succeed.
+    pub(super) fn take(&self) -> io::Result<Events> {
         let (reply, replied) = channel();
-        self.requests.send(reply).ok()?;
-        replied.recv().ok()
+        let events = self.requests.send(reply).ok().and_then(|()| replied.recv().ok());
+        events.unwrap_or_else(|| Err(io::Error::other(ENDED)))
     }
 }
 
-fn listen(
-    mut link: Link,
-    requests: &Receiver<Sender<Events>>,
-    tracks_writes: bool,
-) -> anyhow::Result<()> {
+fn listen(mut link: Link, requests: &Receiver<Sender<io::Result<Events>>>, tracks_writes: bool) {
     let mut events = Events::default();
     loop {
         let request = match requests.recv_timeout(DRAIN_EVERY) {
-            Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            Err(RecvTimeoutError::Disconnected) => return,
             request => request.ok(),
         };
-        // The reply to a ping follows the messages about all acknowledged writes.
-        let mut reply = ask(&mut link, "PING")?;
-        loop {
-            match reply.list().first().and_then(RedisReply::text) {
-                Some(b"pong") => break,
-                Some(_) => events.note(reply.list()),
-                None => bail!("the subscription has ended"),
-            }
-            reply = link.connection.redis_receive()?;
+        let drained = drain(&mut link, &mut events);
+        if drained.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::ResourceBusy) {
+            return;
         }
         if let Some(request) = request {
             let next = Events { written: tracks_writes.then(HashSet::new), ..Events::default() };
-            request.send(std::mem::replace(&mut events, next)).ok().context("nobody waits")?;
+            drop(request.send(drained.map(|()| std::mem::replace(&mut events, next))));
         }
     }
 }
 
+/// Notes the messages about all acknowledged writes, which precede the reply to a ping.
+fn drain(link: &mut Link, events: &mut Events) -> io::Result<()> {
+    let ping = link.connection.redis_ask(&[(Database::FIRST, vec![b"PING"])]);
+    let mut reply = ping?.pop().unwrap_or(RedisReply::Null);
+    loop {
+        match reply.list().first().and_then(RedisReply::text) {
+            Some(b"pong") => return Ok(()),
+            Some(_) => events.note(reply.list()),
+            None => return Err(io::Error::other(ENDED)),
+        }
+        reply = link.connection.redis_receive()?;
+    }
+}
+
+const ENDED: &str = "the subscription has ended";
 const DRAIN_EVERY: Duration = Duration::from_millis(50);
 /// Beyond this many keys in one round, all keys count as written, and further deletes as unproven.
 const KEYS_MAX: usize = 1 << 20;

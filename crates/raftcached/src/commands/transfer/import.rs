@@ -6,11 +6,13 @@
 mod copies;
 mod deletes;
 mod markers;
+mod matches;
 mod round;
 
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
+use self::matches::FilterMistake;
 use self::round::{Import, Interrupted};
 use super::access::{Source, Target};
 use super::cluster::ClusterFailure;
@@ -104,7 +106,9 @@ fn complete_round(import: &mut Import<'_>, follows: bool) -> anyhow::Result<()> 
     let (mut outcome, mut reported, mut may_retry) = (import.round(), None, true);
     while let Err(error) = &outcome
         && may_retry
-        && !(error.is::<ClusterFailure>() || error.is::<Interrupted>())
+        && !(error.is::<ClusterFailure>()
+            || error.is::<Interrupted>()
+            || error.is::<FilterMistake>())
     {
         let cause = format!("{error:#}");
         if reported.as_ref() != Some(&cause) {

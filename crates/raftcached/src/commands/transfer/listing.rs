@@ -28,7 +28,7 @@ pub(super) struct Filter {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(..16))]
     pub(super) database: Vec<u8>,
 
-    /// Copy only keys that begin with this text; may be repeated [default: all]
+    /// Copy only keys that begin with this literal text; may be repeated [default: all]
     #[arg(long, value_name = "TEXT")]
     pub(super) prefix: Vec<String>,
 }

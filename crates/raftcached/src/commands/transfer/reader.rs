@@ -44,7 +44,7 @@ impl Reader {
         let source = if link.connection.redis_databases().is_some() {
             Kind::Redis(Redis::new(link)?)
         } else {
-            Kind::Memcached(Server::new(link, access)?)
+            Kind::Memcached(Server::new(link)?)
         };
         Ok(Self {
             source,
@@ -59,7 +59,7 @@ impl Reader {
     /// Names the source, and warns of the harm that reads can do. Returns the source's figures.
     pub(super) fn introduce(&mut self) -> anyhow::Result<Stats> {
         let (name, warnings) = match &self.source {
-            Kind::Memcached(server) => (server.name.clone(), Vec::from_iter(server.warning())),
+            Kind::Memcached(server) => (server.name.clone(), server.warnings()),
             Kind::Redis(redis) => (redis.name(), redis.warnings()),
         };
         print_error(format_args!("reading from {name}"));

@@ -4,7 +4,7 @@
 //! values do, unless the server accepts `CLIENT NO-TOUCH`.
 
 use anyhow::{Context as _, bail, ensure};
-use endpoint::{OldItem, RedisReply};
+use endpoint::{OldItem, RedisReply, counts_field_ttls};
 use engine::Database;
 
 use super::access::Link;
@@ -17,6 +17,11 @@ pub(super) struct Redis {
     /// The last reply to `INFO`; empty if the server refuses that command.
     info: Figures,
     is_replica: bool,
+    /// The last `master_replid`, and the first one under which the server had the same data set.
+    replication_id: String,
+    data_set: String,
+    /// Whether the server knows `HPTTL`, and refuses `INFO`, which counts the keys with such TTLs.
+    hides_field_ttls: bool,
     /// Whether a read counts as a use.
     touches: bool,
     /// Whether the next listing selects only keys that clients have just written, so that reading
@@ -26,12 +31,43 @@ pub(super) struct Redis {
 
 impl Redis {
     pub(super) fn new(link: Link) -> anyhow::Result<Self> {
-        let info = Figures::default();
-        let mut redis =
-            Self { link, info, is_replica: false, touches: true, lists_only_recent: false };
+        let mut redis = Self {
+            link,
+            info: Figures::default(),
+            is_replica: false,
+            replication_id: String::new(),
+            data_set: String::new(),
+            hides_field_ttls: false,
+            touches: true,
+            lists_only_recent: false,
+        };
         redis.touches = redis.ask("CLIENT NO-TOUCH ON")?.text() != Some(b"OK");
         redis.stats()?;
+        if redis.info.0.is_empty() {
+            let reply = redis.ask("HPTTL raftcached:check FIELDS 1 field")?;
+            redis.hides_field_ttls =
+                !matches!(reply, RedisReply::Error(why) if why.starts_with("ERR"));
+        }
         Ok(redis)
+    }
+
+    /// Takes over the name of the data set from an earlier connection, if it is still the same.
+    pub(super) fn resume(&mut self, earlier: &Self) {
+        if self.replication_id == earlier.replication_id {
+            self.data_set.clone_from(&earlier.data_set);
+        }
+    }
+
+    /// A primary also takes a new replication id when it creates or frees its backlog, as for
+    /// `redis-cli --rdb`. It then clears its second id, which a promotion would have set.
+    fn note_replication_id(&mut self) {
+        let id = self.info.text("master_replid").unwrap_or_default();
+        let is_cleared = self.info.text("second_repl_offset") == Some("-1");
+        let keeps_data = is_cleared && !self.is_replica && !self.replication_id.is_empty();
+        if id != self.replication_id && !keeps_data {
+            id.clone_into(&mut self.data_set);
+        }
+        id.clone_into(&mut self.replication_id);
     }
 
     pub(super) fn name(&self) -> String {
@@ -76,13 +112,13 @@ impl Redis {
             // No ACL can forbid `HELLO`.
             None => self.ask("HELLO 2")?.list().iter().any(|it| it.text() == Some(b"replica")),
         };
-        let info = &self.info;
+        self.note_replication_id();
+        let Self { info, data_set, is_replica, .. } = &*self;
         let figure = |name: &str| info.number(name).unwrap_or(0);
         let flushes = ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"].map(figure);
-        let history = info.text("master_replid").unwrap_or_default();
         Ok(Stats {
             time: now(),
-            instance: info.text("run_id").map(|id| format!("{id} {history} {}", self.is_replica)),
+            instance: info.text("run_id").map(|id| format!("{id} {data_set} {is_replica}")),
             hides_evictions: self.is_replica,
             traffic: figure("total_net_input_bytes"),
             evictions: info.number("evicted_keys"),
@@ -183,6 +219,8 @@ impl Redis {
         spool: &mut Spool,
         gaps: &mut Gaps,
     ) -> anyhow::Result<()> {
+        let may_have_field_ttls =
+            self.hides_field_ttls || self.info.0.values().any(|it| counts_field_ttls(it));
         let needs_order = self.reads_change_order() && !self.lists_only_recent;
         let mut commands = Vec::new();
         for (database, name) in items.iter().map(|item| Database::split(&item.key)) {
@@ -193,10 +231,11 @@ impl Redis {
                 commands.push((database, vec![b"OBJECT", b"IDLETIME", name]));
             }
         }
-        let replies = self.ask_all(&commands)?;
+        let (replies, mut hashes) = (self.ask_all(&commands)?, Vec::new());
         for (item, replies) in items.into_iter().zip(replies.chunks(2 + usize::from(needs_order))) {
             let number = |index| replies.get(index).and_then(RedisReply::number);
             let len = number(1).and_then(|len| len.try_into().ok()).unwrap_or(0);
+            let item = ListedItem { len, idle_s: number(2), ..item };
             match replies.first() {
                 // The other cause of `NOPERM` is a forbidden command, which no copy needs.
                 Some(RedisReply::Error(why)) if why.contains("permissions to access") => {
@@ -206,7 +245,37 @@ impl Redis {
                 Some(RedisReply::Text(kind)) if kind != b"string" && kind != b"hash" => {
                     gaps.add(OTHER_TYPE, 1);
                 }
-                _ => spool.push(&ListedItem { len, idle_s: number(2), ..item })?,
+                Some(RedisReply::Text(kind)) if kind == b"string" => spool.push(&item)?,
+                _ if may_have_field_ttls => hashes.push(item),
+                _ => spool.push(&item)?,
+            }
+        }
+        hashes.chunks(HASHES_AT_ONCE).try_for_each(|it| self.add_hashes(it, spool, gaps))
+    }
+
+    /// Adds those hashes to `spool` that have no field with a TTL, because a copy would lose it.
+    fn add_hashes(
+        &mut self,
+        hashes: &[ListedItem],
+        spool: &mut Spool,
+        gaps: &mut Gaps,
+    ) -> anyhow::Result<()> {
+        let fields = self.ask_each(b"HKEYS", hashes.iter().map(|item| item.key.as_slice()))?;
+        let counts: Vec<_> = fields.iter().map(|it| it.list().len().to_string()).collect();
+        let commands = hashes.iter().zip(&fields).zip(&counts).map(|((item, fields), count)| {
+            let (database, name) = Database::split(&item.key);
+            let fields = fields.list().iter().map(|field| field.text().unwrap_or_default());
+            let words = [&b"HPTTL"[..], name, b"FIELDS", count.as_bytes()];
+            (database, words.into_iter().chain(fields).collect())
+        });
+        let replies = self.ask_all(&commands.collect::<Vec<_>>())?;
+        for ((item, fields), ttls) in hashes.iter().zip(&fields).zip(replies) {
+            if fields.is_forbidden() || ttls.is_forbidden() {
+                gaps.add(FORBIDDEN, 1);
+            } else if ttls.list().iter().any(|ttl| ttl.number().is_some()) {
+                gaps.add(FIELD_TTL, 1);
+            } else {
+                spool.push(item)?;
             }
         }
         Ok(())
@@ -276,9 +345,12 @@ fn item(key: &[u8], old: OldItem) -> Option<Item> {
 }
 
 const BATCH_LEN_MIN: usize = 128 * 1024;
+/// The replies with their field names count towards `maxmemory`.
+const HASHES_AT_ONCE: usize = 64;
 
 const BAD_KEY: &str = "their keys are empty, too long, or begin with ~dbN~ in database 0";
 const OTHER_TYPE: &str = "they are neither strings nor hashes";
+const FIELD_TTL: &str = "they are hashes with fields that have their own TTL";
 const HIGH_DATABASE: &str = "they are in databases above 15";
 const NO_SELECT: &str =
     "the user may not select other databases; allow +select, or import with --database 0";

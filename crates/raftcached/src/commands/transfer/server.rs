@@ -1,19 +1,19 @@
-//! A memcached, a node or an agent: lists, reads and writes items by the thousand.
+//! A memcached, a node or an agent: reads and writes items by the thousand.
 //!
-//! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
+//! Source: `doc/protocol.txt` of memcached, "Meta Commands".
 
 mod figures;
+mod listing;
 mod sessions;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use protocol::client::{Dialect, Found, Ttl, number};
 
 use super::access::{Access, Link};
-use super::listing::{Filter, Gaps, ListedItem};
-use super::{Item, is_marker, now};
+use super::listing::ListedItem;
+use super::{Item, now};
 use crate::config::values::HostPort;
 use crate::streams::print_error;
 
@@ -25,6 +25,9 @@ pub(super) struct Server {
     /// The admin address that a node advertises.
     admin: Option<HostPort>,
     is_raftcached: bool,
+    /// The numbers of the version; empty if the server does not tell it.
+    version: Vec<u64>,
+    has_listed: bool,
     /// Whether an agent of the server's cluster has `--move-from`.
     is_moving_in: bool,
     pub(super) guess: sessions::SessionGuess,
@@ -67,7 +70,7 @@ impl Server {
         let (address, is_redis) =
             (link.address.clone(), link.connection.redis_databases().is_some());
         ensure!(!is_redis, "{address} is a Redis port: name the memcached port instead");
-        let server = Self::new(link, access)?;
+        let server = Self::new(link)?;
         ensure!(
             server.is_raftcached || !access.is_default(),
             "the default target is {}, and no raftcached: name a node or an agent with --to or \
@@ -75,19 +78,21 @@ impl Server {
             server.name
         );
         ensure!(
-            server.dialect != Dialect::Classic,
-            "{address} must be a node, an agent, or a memcached of version 1.6 or later"
+            matches!(server.dialect, Dialect::Meta | Dialect::Full),
+            "{address} must be a node, an agent, or a memcached of version 1.6.10 or later"
         );
         Ok(server)
     }
 
-    pub(super) fn new(link: Link, access: &Access) -> anyhow::Result<Self> {
+    pub(super) fn new(link: Link) -> anyhow::Result<Self> {
         let (dialect, name) = (link.connection.dialect(), String::new());
         let mut server = Self {
             link,
             name,
             admin: None,
             is_raftcached: false,
+            version: Vec::new(),
+            has_listed: false,
             is_moving_in: false,
             guess: sessions::SessionGuess::default(),
             dialect,
@@ -95,63 +100,7 @@ impl Server {
             ahead_s: 0,
             item_len_max: None,
         };
-        match server.identify() {
-            // A server that wants a password has refused the probe, too.
-            Err(error) if dialect == Dialect::Classic => bail!("{error:#}; {}", access.advice()),
-            identified => identified.map(|()| server),
-        }
-    }
-
-    /// The harm that reads can do to this server.
-    pub(super) fn warning(&self) -> Option<&'static str> {
-        (self.dialect == Dialect::Classic).then_some(
-            "the source lacks meta commands (memcached 1.6), so reads change its eviction order, \
-             and its listing can miss items that are in use",
-        )
-    }
-
-    /// Passes each item within `filter` to `take`.
-    pub(super) fn list(
-        &mut self,
-        filter: &Filter,
-        mut take: impl FnMut(ListedItem) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Gaps> {
-        // Prefer a walk of the hash table, where an item does not move when a client uses it.
-        let list = if self.dialect != Dialect::Classic {
-            &b"lru_crawler metadump hash\r\n"[..]
-        } else {
-            self.ahead_s = now().cast_signed() - self.stats()?.time.cast_signed();
-            b"lru_crawler metadump all\r\n"
-        };
-        self.send(list)?;
-        let (mut gaps, began) = (Gaps::default(), Instant::now());
-        loop {
-            let line = self.line()?;
-            let (address, shown) = (&self.link.address, line.escape_ascii());
-            match line.as_slice() {
-                b"OK" => {}
-                b"END" => return Ok(gaps),
-                // memcached makes one list at a time.
-                line if line.starts_with(b"BUSY") && began.elapsed() < BUSY_MAX => {
-                    std::thread::sleep(BUSY_PAUSE);
-                    self.send(list)?;
-                }
-                line if line.starts_with(b"SERVER_ERROR") => {
-                    bail!("{address} has failed to list all items: {shown}")
-                }
-                line => match listed_from(line) {
-                    Some(item) if !filter.has_key(&item.key) || is_marker(&item.key) => {}
-                    Some(item) if self.dialect.can_name(&item.key) => take(item)?,
-                    Some(_) => gaps.add(UNNAMED, 1),
-                    None => bail!(
-                        "{address} does not list its items: {shown}; if it is a node or an agent, \
-                         run this with sudo on its machine, with --admin in place of its address; \
-                         if it is a memcached, \
-                         raftcached agent --move-from moves them without a list"
-                    ),
-                },
-            }
-        }
+        server.identify().map(|()| server)
     }
 
     /// The items under these keys, as they are now.
@@ -196,7 +145,7 @@ impl Server {
     }
 
     fn item(&mut self, key: &[u8]) -> anyhow::Result<Option<Item>> {
-        let found = self.dialect.parse_get(key, &self.line()?);
+        let found = self.dialect.parse_get(&self.line()?);
         let found =
             found.with_context(|| format!("cannot read an item from {}", self.link.address))?;
         let Some(Found { flags, ttl, cas, value_len }) = found else { return Ok(None) };
@@ -223,7 +172,7 @@ impl Server {
         let mut taken = BTreeSet::new();
         for key in keys {
             // After an error, the write decides.
-            if matches!(self.dialect.parse_get(key, &self.line()?), Ok(Some(_))) {
+            if matches!(self.dialect.parse_get(&self.line()?), Ok(Some(_))) {
                 taken.insert(key);
             }
         }
@@ -332,7 +281,7 @@ impl Server {
         let line = self.line()?;
         let mut words = line.split(|byte| *byte == b' ');
         Ok(match words.next() {
-            Some(b"HD") => {
+            Some(b"HD" | b"OK") => {
                 let cas = words.find_map(|word| word.strip_prefix(b"c")).and_then(number);
                 Stored::Done(cas.unwrap_or_default())
             }
@@ -382,51 +331,12 @@ impl Server {
     }
 }
 
-/// `key=<percent-encoded> exp=... la=... cas=N fetch=... cls=N size=N`.
-fn listed_from(line: &[u8]) -> Option<ListedItem> {
-    let mut words = line.split(|byte| *byte == b' ');
-    let key = decoded(words.next()?.strip_prefix(b"key=")?)?;
-    let mut listed = ListedItem { key, ..ListedItem::default() };
-    for word in words {
-        if let Some(cas) = word.strip_prefix(b"cas=") {
-            listed.cas = number(cas)?;
-        } else if let Some(len) = word.strip_prefix(b"size=") {
-            listed.len = usize::try_from(number(len)?).ok()?;
-        } else if let Some(class) = word.strip_prefix(b"cls=") {
-            listed.class = number(class)?.try_into().ok()?;
-        } else if let Some(ends_at) = word.strip_prefix(b"exp=") {
-            // -1 is never.
-            listed.ends_at = number(ends_at);
-        }
-    }
-    Some(listed)
-}
-
-/// Decodes percent encoding.
-fn decoded(text: &[u8]) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.iter();
-    while let Some(byte) = bytes.next() {
-        out.push(match byte {
-            b'%' => {
-                let digits = [*bytes.next()?, *bytes.next()?];
-                u8::from_str_radix(str::from_utf8(&digits).ok()?, 16).ok()?
-            }
-            byte => *byte,
-        });
-    }
-    Some(out)
-}
-
 const UNNAMED: &str =
-    "this version of the server cannot be asked for long keys with spaces or control bytes";
+    "this version of the server cannot be asked for such keys with spaces or control bytes";
 const TOO_LARGE: &str = "too large for -I";
 const TOO_LARGE_FOR_PORT: &str =
     "too large for the -I of this endpoint; if the nodes have a larger one, use a node or --admin";
 const PROBE_KEY: &[u8] = b"raftcached:size-probe";
-/// The time for which a memcached may be busy with another client's listing.
-const BUSY_MAX: Duration = Duration::from_secs(30);
-const BUSY_PAUSE: Duration = Duration::from_millis(50);
 /// Errors that the next attempt would get as well.
 const LASTING: [&[u8]; 2] =
     [b"SERVER_ERROR object too large for cache", b"SERVER_ERROR out of memory storing object"];
@@ -461,22 +371,5 @@ mod tests {
         let deletes = [(&b"a"[..], Some(1)), (b"b", None)];
         assert!(node.delete(&deletes).unwrap_err().to_string().ends_with("no quorum"));
         node.delete(&deletes).unwrap();
-    }
-
-    #[test]
-    fn a_line_of_a_listing() {
-        let line = b"key=a%20b exp=1797851850 la=1797851750 cas=4 fetch=no cls=1 size=69";
-        let want = ListedItem {
-            key: b"a b".to_vec(),
-            len: 69,
-            ends_at: Some(1_797_851_850),
-            cas: 4,
-            class: 1,
-            idle_s: None,
-        };
-        assert_eq!(listed_from(line), Some(want));
-        assert_eq!(listed_from(b"ERROR"), None);
-        assert_eq!(listed_from(b"key=a%2"), None);
-        assert_eq!(listed_from(b"key=a exp=-1").and_then(|item| item.ends_at), None);
     }
 }

@@ -1,6 +1,6 @@
 //! One round of an import, the checks before the first, and the report.
 
-use std::io::Cursor;
+use std::io::{self, Cursor};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -9,6 +9,7 @@ use super::ImportOptions;
 use super::copies::Copies;
 use super::deletes::Evidence;
 use super::markers::Markers;
+use super::matches::Matches;
 use crate::commands::layout::bytes;
 use crate::commands::progress::is_interrupted;
 use crate::commands::transfer::access::Access;
@@ -27,7 +28,7 @@ pub(super) struct Import<'a> {
     access: Access,
     reader: Reader,
     subscription: Option<Subscription>,
-    /// The events since the start of the last round.
+    /// The events since the start of the last complete round.
     events: Events,
     /// The source's figures at the start of the last complete round; `None` if it may have been
     /// another instance at any time since.
@@ -55,7 +56,8 @@ impl<'a> Import<'a> {
     /// Connects to both servers, names them, and warns of the limits of this source.
     pub(super) fn open(options: &'a ImportOptions) -> anyhow::Result<Self> {
         let access = options.source.at(Some(options.from.clone()), None);
-        let (mut reader, subscription) = connect(&access, options)?;
+        let mut reader = Reader::open(&access, options.filter.clone(), Pace::new(options.rate))?;
+        let subscription = subscribe(&access, &mut reader)?;
         let mut cluster = Cluster::open(options.target.access())?;
         let stats = reader.introduce()?;
         let cluster_at_start = cluster.server.stats()?;
@@ -95,15 +97,37 @@ impl<'a> Import<'a> {
         self.markers.check(&mut self.cluster)?;
         // Only an open connection proves the identity of a server that does not tell it.
         self.baseline.take_if(|stats| stats.instance.is_none());
-        (self.reader, self.subscription) = connect(&self.access, self.options)?;
+        let mut reader = Reader::open(&self.access, self.options.filter.clone(), self.reader.pace)?;
+        if let (Kind::Redis(redis), Kind::Redis(earlier)) =
+            (&mut reader.source, &self.reader.source)
+        {
+            redis.resume(earlier);
+        }
+        self.reader = reader;
+        // A subscription that still works is kept, because it has the logouts of the meantime.
+        let instance = self.reader.stats()?.instance;
+        let kept = self.subscription.as_ref();
+        match kept
+            .filter(|it| instance.is_some() && it.instance == instance)
+            .map(Subscription::take)
+        {
+            Some(Ok(events)) => self.events.merge(&events),
+            Some(Err(error)) if error.kind() == io::ErrorKind::ResourceBusy => {
+                return Err(error.into());
+            }
+            _ => self.subscription = subscribe(&self.access, &mut self.reader)?,
+        }
         Ok(())
     }
 
     /// Lists the source, and reads one item on each side. Returns the exit status.
     pub(super) fn check(&mut self) -> anyhow::Result<u8> {
         let mut spool = Spool::new(Cursor::new(Vec::new()), self.reader.stats()?.item_count);
-        self.reader.list(&mut spool, &mut |_| Ok(true))?;
-        self.warn_of_no_match(&spool);
+        let mut matches = Matches::new(&self.options.filter);
+        self.reader.list(&mut spool, &mut |item| {
+            matches.note(&item.key);
+            Ok(true)
+        })?;
         let len_max = self.cluster.server.item_len_max()?;
         let (mut sample, mut count, mut large, mut unmeasured) = (None, 0, 0, 0);
         spool.for_each(|item| {
@@ -119,6 +143,8 @@ impl<'a> Import<'a> {
             print_error(format_args!("warning: the source tells no size for {unmeasured} items"));
         }
         let mut problems = self.reader.gaps.lines("readable");
+        let mistake = matches.mistake(&self.source_at_start, &self.reader.gaps);
+        problems.extend(mistake.map(|it| it.to_string()));
         problems.extend(self.lack_of_room(spool.len));
         if large != 0 {
             problems.push(format!("{large} items may be too large: -I is {}", bytes(len_max)));
@@ -127,12 +153,6 @@ impl<'a> Import<'a> {
         print_line(format_args!("{verdict} to import {count} items, about {}", bytes(spool.len)));
         problems.iter().for_each(|problem| print_line(format_args!("{problem}")));
         Ok(u8::from(!problems.is_empty()))
-    }
-
-    fn warn_of_no_match(&self, spool: &Spool) {
-        if spool.count == 0 && self.reader.gaps.is_empty() && !self.options.filter.admits_all() {
-            print_error(format_args!("warning: no key matches --database and --prefix"));
-        }
     }
 
     fn lack_of_room(&self, len: u64) -> Option<String> {
@@ -155,10 +175,11 @@ impl<'a> Import<'a> {
             Ok(())
         };
         self.markers.check(&mut self.cluster)?;
+        // The figures are taken later, so that they count the TTLs of fields that these writes set.
+        self.events.merge(&self.take_events()?);
         let stats = self.reader.stats()?;
         self.baseline.take_if(|before| before.instance != stats.instance);
-        let mut events = self.take_events()?;
-        events.merge(&self.events);
+        let (events, mut matches) = (&self.events, Matches::new(&self.options.filter));
         // Another instance reuses cas uniques, and tracking does not report `SWAPDB`.
         let compares_all = self.baseline.as_ref().is_none_or(|it| it.flushes < stats.flushes);
         if compares_all {
@@ -173,10 +194,14 @@ impl<'a> Import<'a> {
         copies.is_new_instance = self.baseline.is_none();
         self.reader.list(&mut spool, &mut |item| {
             check_interrupt()?;
+            matches.note(&item.key);
             Ok(copies.note_listed(item, || events.may_have_written(&item.key)))
         })?;
         self.listing_time = began.elapsed();
         if is_first {
+            if let Some(mistake) = matches.mistake(&stats, &self.reader.gaps) {
+                return Err(mistake.into());
+            }
             self.check_first_listing(&spool).context(ClusterFailure)?;
         }
         // A failover can also happen during a listing, on an open connection.
@@ -187,7 +212,7 @@ impl<'a> Import<'a> {
             self.markers.cover(&batch, &mut self.cluster)?;
             self.copies.store(batch, &mut self.cluster)
         })?;
-        let deleted = self.pass_deletes(events)?;
+        let deleted = self.pass_deletes()?;
         // The next look comes after a pause and another round.
         let next_s = LOOK_AHEAD_S + 3 * began.elapsed().as_secs();
         self.copies.find_deleted(next_s, &mut self.cluster)?;
@@ -212,17 +237,16 @@ impl<'a> Import<'a> {
             ensure!(spool.len <= self.cluster_at_start.limit, lack);
             print_error(format_args!("warning: {lack}"));
         }
-        self.warn_of_no_match(spool);
         self.copies.records.reserve(spool.count.saturating_sub(self.copies.records.len()));
         Ok(())
     }
 
-    /// `events` are those from the start of the last round to the start of this one.
-    fn pass_deletes(&mut self, mut events: Events) -> anyhow::Result<usize> {
+    fn pass_deletes(&mut self) -> anyhow::Result<usize> {
         let gone = self.copies.find_gone(&mut self.reader)?;
         let survivors = self.copies.find_survivors(&gone, &mut self.reader)?;
         let after = &self.reader.stats()?;
-        self.events = self.take_events()?;
+        let of_this_round = self.take_events()?;
+        let mut events = std::mem::replace(&mut self.events, of_this_round);
         events.merge(&self.events);
         let evidence =
             Evidence { before: self.baseline.as_ref(), after, events: &events, survivors };
@@ -299,18 +323,14 @@ impl Drop for Import<'_> {
     }
 }
 
-fn connect(
-    access: &Access,
-    options: &ImportOptions,
-) -> anyhow::Result<(Reader, Option<Subscription>)> {
-    let mut reader = Reader::open(access, options.filter.clone(), Pace::new(options.rate))?;
+fn subscribe(access: &Access, reader: &mut Reader) -> anyhow::Result<Option<Subscription>> {
     if let Kind::Memcached(_) = reader.source {
-        return Ok((reader, None));
+        return Ok(None);
     }
     let instance = reader.stats()?.instance;
     // A proxy may close the connection instead of refusing a command. Rounds then read all values.
     let subscription = access.connect().and_then(|it| Subscription::start(it, instance.as_deref()));
-    Ok((reader, subscription.ok().flatten()))
+    Ok(subscription.ok().flatten())
 }
 
 /// Says beforehand what `--follow` cannot do with this source.

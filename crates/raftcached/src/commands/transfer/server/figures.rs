@@ -20,7 +20,11 @@ impl Server {
             cluster.text("moved_items").is_some() || moving.any(|(_, it)| it == "1");
         let reserved = cluster.0.iter().filter(|(name, _)| name.contains("reserve_"));
         self.guess.reserved =
-            reserved.filter_map(|(_, it)| super::decoded(it.as_bytes())).collect();
+            reserved.filter_map(|(_, it)| super::listing::decoded(it.as_bytes())).collect();
+        // Distributions append their name, as in `1.5.6 Ubuntu`.
+        let numbers = general.text("version").unwrap_or_default().split(['.', ' ', '-', '_']);
+        let numbers = numbers.take(3).map_while(|it| it.parse().ok());
+        self.version = numbers.filter(|_| !self.is_raftcached).collect();
         let kind = match cluster.text("node_name") {
             Some(name) => format!("raftcached node {name}"),
             None if self.is_raftcached => "a raftcached agent".to_owned(),
