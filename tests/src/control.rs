@@ -95,7 +95,6 @@ impl StockMemcached {
         self.node(node).1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    #[expect(clippy::indexing_slicing, reason = "a wrong number is a bug of the test: panic")]
     fn node(&self, node: usize) -> &(u16, Mutex<Option<Process>>) {
         &self.nodes[node]
     }

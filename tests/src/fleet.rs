@@ -586,7 +586,6 @@ impl Fleet {
         self.node(node).process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    #[expect(clippy::indexing_slicing, reason = "a wrong number is a bug of the test: panic")]
     fn node(&self, node: usize) -> &Berth {
         &self.nodes[node]
     }

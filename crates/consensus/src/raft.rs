@@ -1,5 +1,7 @@
 //! The adapter to openraft: its types, network, storage and state machine.
 
+#![expect(clippy::result_large_err, reason = "openraft defines the error type")]
+
 pub mod append_stream;
 pub mod catch_up;
 pub mod check;

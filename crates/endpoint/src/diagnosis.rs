@@ -58,7 +58,7 @@ fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
 
 /// Whether the server shows a certificate. To a plaintext request, such a server gives no reason.
 async fn speaks_tls(address: &str) -> bool {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(frontend::crypto_provider());
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let Ok(config) = config else { return false };

@@ -134,7 +134,8 @@ impl Items {
     /// cache, and the processor can overlap many misses.
     pub(crate) fn load(&self, hashes: impl Iterator<Item = u64>) {
         let mut stripes = Vec::with_capacity(hashes.size_hint().1.unwrap_or(0));
-        stripes.extend(hashes.map(|hash| (hash, self.shared.stripe(hash).read_recursive())));
+        // A stripe can occur twice, so a read that waits could deadlock.
+        stripes.extend(hashes.filter_map(|it| Some((it, self.shared.stripe(it).try_read()?))));
         let mut buckets = Vec::with_capacity(stripes.len());
         buckets.extend(stripes.iter().filter_map(|(hash, it)| Some((*hash, it.bucket(*hash)?))));
         for (hash, stripe) in &stripes {

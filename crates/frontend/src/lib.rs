@@ -104,7 +104,7 @@ pub use simulated::{SimulatedConnection, SimulatedServer};
 pub use state::{Admissions, Figures};
 pub use stats::OnlyClass;
 pub use stats::settings::MEMCACHEDS_SETTINGS;
-pub use tls::{BadFile, ClientTls, TlsError, TlsOptions, Verify};
+pub use tls::{BadFile, ClientTls, TlsError, TlsOptions, Verify, crypto_provider};
 pub use waits::{RequestKind, WAIT_BOUNDS_US, Waits};
 
 #[cfg(test)]

@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::default_provider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
@@ -202,7 +201,7 @@ impl Material {
             3 => &[&TLS13],
             other => return Err(TlsError::Version(other)),
         };
-        let mut provider = default_provider();
+        let mut provider = crypto_provider();
         if let Some(names) = &options.ciphers {
             ciphers::restrict(&mut provider.cipher_suites, names)?;
         }
@@ -224,6 +223,12 @@ impl Material {
         }
         Ok(Self { bytes, config: Arc::new(config), verifier, chain, read_at: Instant::now() })
     }
+}
+
+/// The cryptography of the servers and the clients of the memcached and Redis protocols.
+#[expect(deprecated, reason = "see the comment on rustls in Cargo.toml")]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 fn verifier(

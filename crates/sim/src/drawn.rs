@@ -520,7 +520,7 @@ impl Drawn {
         };
         // The cluster grows to three nodes before a member is replaced.
         if kind == Kind::Replace && 3 <= here.len() {
-            self.heir = Some(new).filter(|_| self.draw.once_in(2));
+            self.heir = self.draw.once_in(2).then_some(new);
             return vec![(0, Fault::ReplaceMember { asked, old, new })];
         }
         // The first node lists only itself, so without `member add` it would found a cluster.

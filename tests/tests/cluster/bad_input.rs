@@ -397,7 +397,8 @@ fn echoes(
         let has_variable = line.starts_with(char::is_uppercase);
         let variable = has_variable.then(|| words.remove(0).split_once('=')).flatten();
         let (code, said) = run(dir, &words, variable.as_slice())?;
-        let mut pieces = hidden.as_bytes().chunks_exact(16).map(String::from_utf8_lossy);
+        let mut pieces =
+            hidden.as_bytes().as_chunks::<16>().0.iter().map(|it| String::from_utf8_lossy(it));
         if pieces.any(|piece| said.contains(&*piece)) || !matches!(code, Some(1 | 2 | 64)) {
             wrong.push(format!("{line} {file}: {code:?}: {said}"));
         }

@@ -115,6 +115,7 @@ fn socket(port: u16) -> Result<TcpStream> {
 fn trusting(ca: &Path) -> Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca)?)?;
+    #[expect(deprecated, reason = "see the comment on rustls in Cargo.toml")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

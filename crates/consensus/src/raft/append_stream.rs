@@ -9,8 +9,6 @@
 //! openraft polls a stream that it has closed to its end, and ignores errors meanwhile. So a stream
 //! ends with its first error, and keep-alives and `stall` raise one if the follower takes nothing.
 
-#![expect(clippy::result_large_err, reason = "openraft defines the error type")]
-
 use std::future::poll_fn;
 
 use futures_util::{Stream, StreamExt};

@@ -90,7 +90,6 @@ impl Network {
     }
 
     /// Notes a reply of the follower `from` to the message `answered`, and converts it for openraft.
-    #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
     pub(super) fn hear(
         &self,
         reply: pb::AppendReply,

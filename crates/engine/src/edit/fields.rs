@@ -147,7 +147,7 @@ impl<'a> Fields<'a> {
                     named.put_sized(value);
                 }
                 Piece::Unnamed(run) => {
-                    parts.extend([std::mem::take(&mut named).into(), run.0.into()])
+                    parts.extend([Cow::Owned(std::mem::take(&mut named)), run.0.into()])
                 }
             }
         }

@@ -109,7 +109,7 @@ fn config_of(
 ) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca.path("ca.crt")).unwrap()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_protocol_versions(versions)
         .unwrap()
         .with_root_certificates(roots);
@@ -436,7 +436,7 @@ fn a_client_certificate_of_version_1_is_refused_with_the_cause() {
     let ca = TestCa::new();
     let options = TlsOptions { verify: Verify::Require, ..ca.options() };
     let roots = FileBytes::read(&options).unwrap().roots(&options).unwrap();
-    let verifier = verifier(&options, roots, &Arc::new(default_provider())).unwrap();
+    let verifier = verifier(&options, roots, &Arc::new(crypto_provider())).unwrap();
     let certificate = CertificateDer::from_pem_slice(include_bytes!("version-1.crt")).unwrap();
     let refused = verifier.verify_client_cert(&certificate, &[], UnixTime::now()).unwrap_err();
     let why = certificate_refusal(&io::Error::other(refused)).unwrap();

@@ -28,7 +28,7 @@ pub(super) fn split_word(line: &[u8]) -> Result<Option<Split<'_>>, RespError> {
     let line = line.trim_ascii_start();
     let Some((quote @ (b'"' | b'\''), quoted)) = line.split_first() else {
         let len = line.iter().position(u8::is_ascii_whitespace).unwrap_or(line.len());
-        return Ok(Some(line.split_at(len)).filter(|_| len != 0));
+        return Ok((len != 0).then(|| line.split_at(len)));
     };
     let (word, rest) = quoted.split_at(memchr::memchr(*quote, quoted).unwrap_or(quoted.len()));
     if *quote == b'"' && word.contains(&b'\\') || word.ends_with(b"\\") {

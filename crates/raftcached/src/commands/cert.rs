@@ -143,7 +143,7 @@ fn check(dir: &Path, node: &str, is_agent: bool) -> anyhow::Result<()> {
         is_secret: false,
         text: None,
     };
-    if let Err(error) = PeerTls::load(files, Some(node).filter(|_| !is_agent)) {
+    if let Err(error) = PeerTls::load(files, (!is_agent).then_some(node)) {
         for extension in ["crt", "key"] {
             drop(fs::remove_file(file(node, extension)));
         }

@@ -82,7 +82,7 @@ pub(crate) fn execute_again(words: impl IntoIterator<Item = OsString>) -> anyhow
     // `Command::exec` would first make SIGPIPE fatal again, while other threads still write to
     // connections that peers have closed.
     let executed = words.collect::<Result<Vec<_>, _>>().map_err(anyhow::Error::from);
-    let executed = executed.and_then(|words| Ok(execv(c"/proc/self/exe", &words)?));
+    let executed = executed.and_then(|words| execv(c"/proc/self/exe", &words).map_err(Into::into));
     let Err(error) = executed;
     error.context("cannot execute the program again")
 }

@@ -17,7 +17,7 @@ impl Drawn {
             let gracefully = self.draw.once_in(2);
             faults.push((self.ms(0, 1000), Fault::Launch { node: new }));
             faults.push((self.ms(0, 1000), Fault::Terminate { node: Name(old), gracefully }));
-            self.doomed = Some(new).filter(|_| self.draw.once_in(3)).or(self.doomed);
+            self.doomed = self.draw.once_in(3).then_some(new).or(self.doomed);
         }
         faults
     }

@@ -168,7 +168,7 @@ impl Material {
         name: Option<&str>,
         now: UnixTime,
     ) -> Result<Self, TlsError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let (roots, key) = files.credentials(&bytes, name, &provider)?;
         let verifier = verifier(Arc::new(roots.clone()), &provider)
             .map_err(|why| files.bad(TlsFile::Ca, why))?;
@@ -227,6 +227,11 @@ fn configs(
     client.resumption = Resumption::disabled();
     client.enable_sni = false;
     Ok((Arc::new(server), Arc::new(client)))
+}
+
+#[expect(deprecated, reason = "see the comment on rustls in Cargo.toml")]
+fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 const ALPN: &[u8] = b"h2";

@@ -97,7 +97,7 @@ async fn a_barrier_is_sent_again_until_it_has_a_proof() {
     let (mut script, mut read) = (Script::node(&barrier), barrier.pass().boxed());
     assert_eq!((&mut read).now_or_never(), None);
     script.run();
-    let next = |script: &mut Script| match script.sent.drain(..).collect::<Vec<_>>()[..] {
+    let next = |script: &mut Script| match std::mem::take(&mut script.sent)[..] {
         [(stream, 1, Request::Barrier { number: 1 })] => stream,
         ref sent => panic!("{sent:?}"),
     };
@@ -121,7 +121,7 @@ async fn barriers_that_fail_do_not_take_the_turns_of_writes() {
     let _write = script.set();
     for round in 0..8 {
         script.run();
-        let sent: Vec<_> = script.sent.drain(..).collect();
+        let sent = std::mem::take(&mut script.sent);
         assert_eq!(sent.len(), 2, "round {round}: {sent:?}");
         sent.into_iter()
             .for_each(|(stream, ..)| script.tell(Event::Stream(stream, StreamEvent::Broken)));

@@ -234,7 +234,7 @@ const ASK_WITHIN: Duration = Duration::from_secs(5);
 /// TLS that trusts the CAs in the file that `option` names.
 pub(crate) fn tls(option: &str, ca: &Path) -> anyhow::Result<Arc<ClientConfig>> {
     let roots = roots(ca).with_context(|| format!("{option} {}", ca.display()))?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(frontend::crypto_provider());
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))

@@ -83,7 +83,7 @@ impl TestCa {
 
 /// A client configuration that presents the certificate in `files` and trusts the CA of `good`.
 pub fn client_with(good: &PeerTls, files: &PeerTlsFiles) -> Arc<ClientConfig> {
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = super::crypto_provider();
     let (_, key) = files.credentials(&files.read().unwrap(), None, &provider).unwrap();
     let mut config = (*good.client()).clone();
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));

@@ -22,7 +22,7 @@ fn a_good_certificate_is_taken_and_names_its_node() {
     for name in ["n1", "n_1", "a.b-c", &"n".repeat(64)] {
         let tls = ca.tls(name);
         let certified = tls.current.lock().bytes.clone();
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = crypto_provider();
         let (_, chain) = tls.files.credentials(&certified, Some(name), &provider).unwrap();
         assert_eq!(node_name(chain.cert.first().unwrap()).as_deref(), Some(name));
     }
