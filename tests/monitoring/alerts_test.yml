@@ -101,6 +101,17 @@ tests:
       - {series: 'raftcached_can_lose{job="raftcached", instance="n1"}', values: "1x3 0x20"}
       - {series: 'raftcached_voters{job="raftcached", instance="n1"}', values: "3x20"}
       - {series: 'raftcached_peer_up{job="raftcached", instance="n1", peer="n3"}', values: "1x3 0x20"}
+    alert_rule_test:
+      - alertname: RaftcachedNodeDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftcached, instance: n1, peer: n3}
+            exp_annotations:
+              summary: n1 cannot reach n3
+              action: >-
+                start n3 again; only if it is lost for good, replace its machine, or run on the
+                machine of another node: sudo raftcached member remove n3
+              runbook: docs/operating/one-node-down.md
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 2m

@@ -223,7 +223,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $labels.peer }}"
-          action: "start {{ $labels.peer }} again, or: raftcached member remove {{ $labels.peer }}"
+          action: >-
+            start {{ $labels.peer }} again; only if it is lost for good, replace its machine, or run on the
+            machine of another node: sudo raftcached member remove {{ $labels.peer }}
           runbook: docs/operating/one-node-down.md
 
       - alert: RaftcachedShardDown
