@@ -372,7 +372,10 @@ fn a_misplaced_password_is_never_shown() -> Result<()> {
     }
     let address = format!("ann:{password}@127.0.0.1:1");
     shown.extend(echoes(dir.path(), &["backup f --from @"], &["join = '@'"], &address, password)?);
-    let bare = ["agent --cluster 127.0.0.1:1 --move-from 127.0.0.1:1 --move-from-password @"];
+    let bare = [
+        "agent --cluster 127.0.0.1:1 --move-from 127.0.0.1:1 --move-from-password @",
+        "RAFTCACHED_AGENT_MOVE_FROM_PASSWORD=@ agent --cluster 127.0.0.1:1 --move-from 127.0.0.1:1",
+    ];
     shown.extend(echoes(dir.path(), &bare, &[], password, password)?);
     ensure!(shown.is_empty(), "{} runs went wrong:\n{}", shown.len(), shown.join("\n"));
     Ok(())

@@ -35,8 +35,9 @@ fn a_server_with_tls_and_a_password() -> Result<()> {
     let from = format!("localhost:{}", source.client_port(0));
     let options = format!("--move-from {from} --move-from-ca {}", path("ca", "crt"));
     let (peers, port) = (cluster.peers(3), cluster_tests::free_port()?);
-    let no_password =
-        cluster.run_as("timeout 30", &format!("agent --cluster {peers} -p {port} {options}"))?;
+    let with_ca = format!("env RAFTCACHED_AGENT_MOVE_FROM_CA={} timeout 30", path("ca", "crt"));
+    let no_password = cluster
+        .run_as(&with_ca, &format!("agent --cluster {peers} -p {port} --move-from {from}"))?;
     no_password.check(64, "add --move-from-password")?;
     let options = format!("{options} --move-from-password {}", password.display());
     let agent = Agent::start(&cluster.peers(3), cluster.dir(), &options)?;

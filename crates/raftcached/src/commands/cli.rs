@@ -201,18 +201,22 @@ pub(crate) struct AgentOptions {
 
     /// File with the line `user:password` for the servers at --move-from
     #[arg(long, value_name = "FILE", requires = "move_from")]
+    #[arg(env = "RAFTCACHED_AGENT_MOVE_FROM_PASSWORD", hide_env_values = true)]
     pub(crate) move_from_password: Option<PathBuf>,
 
     /// Use TLS with the servers at --move-from, and trust the CAs in this file
     #[arg(long, value_name = "FILE", requires = "move_from")]
+    #[arg(env = "RAFTCACHED_AGENT_MOVE_FROM_CA", hide_env_values = true)]
     pub(crate) move_from_ca: Option<PathBuf>,
 
     /// Client certificate chain for the servers at --move-from, in PEM
     #[arg(long, value_name = "FILE", requires_all = ["move_from_ca", "move_from_key"])]
+    #[arg(env = "RAFTCACHED_AGENT_MOVE_FROM_CERT", hide_env_values = true)]
     pub(crate) move_from_cert: Option<PathBuf>,
 
     /// Private key of --move-from-cert, in PEM
     #[arg(long, value_name = "FILE", requires = "move_from_cert")]
+    #[arg(env = "RAFTCACHED_AGENT_MOVE_FROM_KEY", hide_env_values = true)]
     pub(crate) move_from_key: Option<PathBuf>,
 
     #[command(flatten)]

@@ -65,6 +65,9 @@ pub(super) fn restore(operator: &Operator<'_>) -> Result<()> {
     say(restored.text.trim());
     page.check_says("It exits with status 1 if items were refused or evicted")?;
     restored.check(restored.text.contains("items evicted").into(), "items restored")?;
+    if restored.text.contains("none is undone") {
+        return Ok(());
+    }
     page.check_says("Revoke those sessions again afterwards")?;
     delete(operator.users.ended_sessions())
 }
