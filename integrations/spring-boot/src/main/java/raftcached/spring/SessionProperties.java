@@ -67,7 +67,8 @@ record SessionProperties(
     /** Rounds up, because 0 would turn a feature off. */
     private static void set(Duration value, TimeUnit unit, IntConsumer setter) {
         if (value != null) {
-            setter.accept((int) Math.ceil(value.toNanos() / (double) unit.toNanos(1)));
+            long count = Math.ceilDiv(value.toNanos(), unit.toNanos(1));
+            setter.accept(Math.clamp(count, Integer.MIN_VALUE, Integer.MAX_VALUE));
         }
     }
 }
