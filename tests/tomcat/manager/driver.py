@@ -1,8 +1,8 @@
 """Runs suites on two real Tomcats. Start it with run.sh.
 
 By default, all suites run except the benchmarks `speed` and `cpu`, and the rivals: `standard`,
-`msm`, `redisson` and `redisson-memory`. With QUICK=1, `contract`, `large`, `spring` and `frameworks`
-run on Tomcat 10.
+`msm`, `redisson` and `redisson-memory`. With QUICK=1, `contract`, `large` and `spring` run on
+Tomcat 10, and `frameworks` on Tomcat 11.
 """
 
 import argparse
@@ -77,7 +77,7 @@ TESTS = {
     "examples": Suite(applications.start_examples, applications.EXAMPLES),
     "moving": Suite(Site.start_store, moving.ALL, "msm"),
     "spring": Suite(spring_boot.start, spring_boot.ALL, "spring", [10, 11]),
-    "frameworks": Suite(frameworks.start, frameworks.ALL, "frameworks", [10]),
+    "frameworks": Suite(frameworks.start, frameworks.ALL, "frameworks", [11]),
     "large": Suite(large.start, large.ALL, "release", [10]),
     "crawlers": Suite(Site.start_store, crawlers.ALL, majors=[10], nodes=crawlers.small_cluster),
 }
@@ -146,7 +146,7 @@ def main() -> int:
             if not arguments.needs:
                 report.skip(name, "git does not have the last release")
             continue
-        for major in arguments.tomcat or ([10] if is_quick else suite.majors):
+        for major in arguments.tomcat or ([10] if is_quick and 10 in suite.majors else suite.majors):
             if arguments.needs:
                 print(f"tomcat {major}\n{suite.needs} {major}")
             else:

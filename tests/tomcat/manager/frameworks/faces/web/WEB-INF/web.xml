@@ -1,4 +1,4 @@
-<web-app xmlns="https://jakarta.ee/xml/ns/jakartaee" version="6.0">
+<web-app xmlns="https://jakarta.ee/xml/ns/jakartaee" version="6.1">
   <servlet>
     <servlet-name>faces</servlet-name>
     <servlet-class>jakarta.faces.webapp.FacesServlet</servlet-class>

@@ -1,4 +1,4 @@
-<web-app xmlns="https://jakarta.ee/xml/ns/jakartaee" version="6.0" metadata-complete="true">
+<web-app xmlns="https://jakarta.ee/xml/ns/jakartaee" version="6.1" metadata-complete="true">
   <filter>
     <filter-name>wicket</filter-name>
     <filter-class>org.apache.wicket.protocol.http.WicketFilter</filter-class>
