@@ -76,36 +76,26 @@ final class Bridge {
     }
 
     private static String call(Client client, String verb, List<String> args) throws Exception {
-        String key = args.get(0);
-        switch (verb) {
-            case "set":
-                return told(client.set(key, number(args.get(1)), args.get(2)));
-            case "add":
-                return told(client.add(key, number(args.get(1)), args.get(2)));
-            case "replace":
-                return told(client.replace(key, number(args.get(1)), args.get(2)));
-            case "append":
-                return told(client.append(key, args.get(1)));
-            case "get":
-                return found(client.get(key));
-            case "gets":
-                return found(client.gets(key));
-            case "cas":
-                return told(client.cas(key, number(args.get(1)), args.get(2)));
-            case "mget":
-                return "values" + client.getMany(args).entrySet().stream()
-                        .map(each -> " " + each.getKey() + "=" + each.getValue())
-                        .collect(Collectors.joining());
-            case "incr":
+        String key = args.getFirst();
+        return switch (verb) {
+            case "set" -> told(client.set(key, number(args.get(1)), args.get(2)));
+            case "add" -> told(client.add(key, number(args.get(1)), args.get(2)));
+            case "replace" -> told(client.replace(key, number(args.get(1)), args.get(2)));
+            case "append" -> told(client.append(key, args.get(1)));
+            case "get" -> found(client.get(key));
+            case "gets" -> found(client.gets(key));
+            case "cas" -> told(client.cas(key, number(args.get(1)), args.get(2)));
+            case "mget" -> "values" + client.getMany(args).entrySet().stream()
+                    .map(each -> " " + each.getKey() + "=" + each.getValue())
+                    .collect(Collectors.joining());
+            case "incr" -> {
                 long value = client.incr(key, number(args.get(1)));
-                return value < 0 ? "no" : "value " + value;
-            case "touch":
-                return told(client.touch(key, number(args.get(1))));
-            case "delete":
-                return told(client.delete(key));
-            default:
-                return "error unknown verb " + verb;
-        }
+                yield value < 0 ? "no" : "value " + value;
+            }
+            case "touch" -> told(client.touch(key, number(args.get(1))));
+            case "delete" -> told(client.delete(key));
+            default -> "error unknown verb " + verb;
+        };
     }
 
     private static String told(boolean done) {
