@@ -15,7 +15,7 @@ fi
 . tests/shared/cached.sh
 
 install_jars() {
-    mvn -q -B -f "$2" org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies \
+    mvn -q -B -f "$2" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies \
         "-DoutputDirectory=$1"
 }
 

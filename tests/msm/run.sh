@@ -14,7 +14,7 @@ server=${RAFTCACHED_BIN:-$PWD/../../target/release/raftcached} shared=true
 built="$PWD/../../target/msm"
 mkdir -p "$built"
 
-copy=(mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies
+copy=(mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
     "-DoutputDirectory=$built/lib")
 # Online once; afterwards Maven answers from its local repository.
 "${copy[@]}" -o < /dev/null > /dev/null 2>&1 || "${copy[@]}" < /dev/null

@@ -20,7 +20,7 @@ apps="$here/apps"
 . "$root/tests/shared/cached.sh"
 
 maven() { mvn -q -B "$@" < /dev/null; }
-copy=org.apache.maven.plugins:maven-dependency-plugin:3.6.1
+copy=org.apache.maven.plugins:maven-dependency-plugin:3.11.0
 
 install_spring() {
     maven -f "$2" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
@@ -42,7 +42,7 @@ install_tomcat() {
 # Installs a major version of Tomcat with the commands of its page.
 cached_tomcat() {
     local home="$installed/tomcat$1" block
-    local versions=([7]=7.0.109 [8]=8.5.100 [9]=9.0.117 [10]=10.1.54 [11]=11.0.21)
+    local versions=([7]=7.0.109 [8]=8.5.100 [9]=9.0.117 [10]=10.1.59 [11]=11.0.24)
     local additions=([9]=jedis [10]=convert [11]="convert patch")
     mkdir -p "$installed"
     echo "${versions[$1]}" > "$home.version"
@@ -55,7 +55,7 @@ cached_tomcat() {
 install_legacy_tomcat() {
     unpack_tomcat "$1" 7.0.69
     maven -f "$2" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
-    javac --patch-module "java.base=$apps/tomcat7/shim" -d "$1/java17" \
+    javac --patch-module "java.base=$apps/tomcat7/shim" -d "$1/shim" \
         "$apps/tomcat7/shim/java/util/SubList.java"
 }
 

@@ -288,7 +288,7 @@ def tomcat(place, installation, manager, valve="", route="t1"):
     options = ["-Dmsm.maxReconnectDelay=1"]
     if installation == "tomcat-legacy":
         packages = ("lang", "lang.reflect", "io", "util", "util.concurrent")
-        options = ["--patch-module", f"java.base={home}/java17",
+        options = ["--patch-module", f"java.base={home}/shim",
                    *(f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in packages)]
     # Not bin/catalina.sh: in Tomcat 7.0.69, it passes an option that Java 9 and later refuse.
     return java([*options, f"-Dcatalina.home={home}", f"-Dcatalina.base={base}",

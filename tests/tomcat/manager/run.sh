@@ -12,12 +12,12 @@ root=$(cd "$here/../../.." && pwd)
 installed="${CARGO_TARGET_DIR:-$root/target}/tomcat-manager"
 library="$root/integrations/tomcat"
 jar="raftcached-tomcat-$(sed -n 's/^version = "\(.*\)"$/\1/p' "$root/Cargo.toml").jar"
-versions=([9]=9.0.117 [10]=10.1.54 [11]=11.0.21)
+versions=([9]=9.0.117 [10]=10.1.59 [11]=11.0.24)
 # shellcheck source=tests/shared/cached.sh
 . "$root/tests/shared/cached.sh"
 
 block() { python3 "$root/tests/stores/pages.py" "$root/docs/sessions/$1.md" "$2"; }
-dependency() { mvn -q -B "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:$1" "${@:2}"; }
+dependency() { mvn -q -B "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:$1" "${@:2}"; }
 
 verify() { mvn -B --no-transfer-progress -f "$library/pom.xml" verify; }
 
@@ -58,7 +58,7 @@ install_starter() {
 
 # The version of Spring Boot is the one that has this major version of Tomcat.
 install_spring() {
-    local boot=([10]=3.5.16 [11]=4.2.0)
+    local boot=([10]=3.5.16 [11]=4.2.1)
     block spring manager-dependency | sed '/<dependencies>/r /dev/stdin' "$2" |
         sed "s/BOOT_VERSION/${boot[major]}/" > "$1/pom.xml"
     install -D -t "$1/src/main/java/shop" "$here/spring/Application.java"

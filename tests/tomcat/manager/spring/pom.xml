@@ -11,6 +11,7 @@
   <groupId>raftcached.tests</groupId>
   <artifactId>shop</artifactId>
   <version>0</version>
+  <properties><java.version>25</java.version></properties>
   <dependencies>
     <dependency>
       <groupId>org.springframework.boot</groupId>
