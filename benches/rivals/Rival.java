@@ -1,7 +1,5 @@
 import com.hazelcast.config.Config;
 import com.hazelcast.core.Hazelcast;
-import java.net.InetAddress;
-import java.net.InetSocketAddress;
 import java.util.Arrays;
 import java.util.List;
 import org.infinispan.configuration.cache.CacheMode;
@@ -12,9 +10,6 @@ import org.infinispan.remoting.transport.jgroups.JGroupsTransport;
 import org.infinispan.server.memcached.MemcachedServer;
 import org.infinispan.server.memcached.configuration.MemcachedProtocol;
 import org.infinispan.server.memcached.configuration.MemcachedServerConfigurationBuilder;
-import org.jgroups.JChannel;
-import org.jgroups.protocols.*;
-import org.jgroups.protocols.pbcast.*;
 
 /**
  * One member of a cluster that keeps two copies of every item and speaks memcached's text protocol.
@@ -42,7 +37,7 @@ public class Rival {
     config.setProperty("hazelcast.socket.bind.any", "false");
     config.getMapConfig("default").setBackupCount(1);
     var network = config.getNetworkConfig();
-    network.setPort(ports.get(0)).setPortAutoIncrement(false);
+    network.setPort(ports.getFirst()).setPortAutoIncrement(false);
     network.getInterfaces().setEnabled(true).addInterface("127.0.0.1");
     network.getMemcacheProtocolConfig().setEnabled(true);
     var join = network.getJoin();
@@ -55,16 +50,19 @@ public class Rival {
   }
 
   static void infinispan(int clientPort, List<Integer> members) throws Exception {
-    var loopback = InetAddress.getLoopbackAddress();
-    var hosts = members.stream().map(port -> new InetSocketAddress(loopback, port)).toList();
-    var channel = new JChannel(
-        new TCP().setBindAddress(loopback).setBindPort(members.get(0)).setPortRange(0),
-        new TCPPING().setInitialHosts(hosts).setPortRange(0),
-        new MERGE3(), new FD_SOCK2(), new FD_ALL3(), new VERIFY_SUSPECT2(), new NAKACK2(),
-        new UNICAST3(), new STABLE(), new GMS().setJoinTimeout(2000), new UFC(), new MFC(),
-        new FRAG4());
+    var hosts = members.stream().map(port -> "127.0.0.1[" + port + "]").toList();
+    // Infinispan 16 ignores a channel that is built in code, and then uses multicast.
+    var stack = """
+        <config>
+          <TCP bind_addr="127.0.0.1" bind_port="%d" port_range="0" diag.enabled="false"/>
+          <TCPPING initial_hosts="%s" port_range="0"/>
+          <MERGE3/> <FD_SOCK2 bind_addr="127.0.0.1"/> <FD_ALL3/> <VERIFY_SUSPECT2/>
+          <pbcast.NAKACK2/> <UNICAST3/> <pbcast.STABLE/> <pbcast.GMS join_timeout="2000"/>
+          <UFC/> <MFC/> <FRAG4/>
+        </config>
+        """.formatted(members.getFirst(), String.join(",", hosts));
     var global = GlobalConfigurationBuilder.defaultClusteredBuilder();
-    global.transport().transport(new JGroupsTransport(channel));
+    global.transport().addProperty(JGroupsTransport.CONFIGURATION_XML, stack);
     var manager = new DefaultCacheManager(global.build());
     var cache = new ConfigurationBuilder();
     cache.clustering().cacheMode(CacheMode.DIST_SYNC).hash().numOwners(2);

@@ -9,12 +9,18 @@
     <dependency>
       <groupId>com.hazelcast</groupId>
       <artifactId>hazelcast</artifactId>
-      <version>5.5.0</version>
+      <version>5.7.0</version>
     </dependency>
     <dependency>
       <groupId>org.infinispan</groupId>
       <artifactId>infinispan-server-memcached</artifactId>
-      <version>15.2.6.Final</version>
+      <version>16.0.7</version>
+    </dependency>
+    <!-- The server loads these annotations, but does not bring them along. -->
+    <dependency>
+      <groupId>org.infinispan</groupId>
+      <artifactId>infinispan-api</artifactId>
+      <version>16.0.7</version>
     </dependency>
   </dependencies>
 </project>
