@@ -46,7 +46,7 @@ public final class Pages {
             context.setSessionCookieName("id");
             Tomcat.addServlet(context, "page", new ManagerPage());
         }
-        context.addServletMappingDecoded("/", "page");
+        context.addServletMapping("/", "page");
         tomcat.start();
         tomcat.getServer().await();
     }

@@ -9,12 +9,12 @@
     <dependency>
       <groupId>io.lettuce</groupId>
       <artifactId>lettuce-core</artifactId>
-      <version>6.8.1.RELEASE</version>
+      <version>7.9.0.RELEASE</version>
     </dependency>
     <dependency>
       <groupId>org.apache.tomcat.embed</groupId>
       <artifactId>tomcat-embed-core</artifactId>
-      <version>10.1.54</version>
+      <version>11.0.30</version>
     </dependency>
   </dependencies>
 </project>
