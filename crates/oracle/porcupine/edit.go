@@ -60,7 +60,7 @@ func (it item) hash() (map[string]int64, bool) {
 	if !it.present {
 		return hash, true
 	}
-	for _, pair := range strings.Split(it.value, ",") {
+	for pair := range strings.SplitSeq(it.value, ",") {
 		name, text, _ := strings.Cut(pair, "=")
 		value, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {

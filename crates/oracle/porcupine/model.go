@@ -47,8 +47,8 @@ var hashSeed = maphash.MakeSeed()
 // keyModel returns the model of one key.
 func keyModel(slackUs int64) *porcupine.NondeterministicModel {
 	return &porcupine.NondeterministicModel{
-		Init: func() []interface{} { return []interface{}{item{}} },
-		Step: func(state, input, output interface{}) []interface{} {
+		Init: func() []any { return []any{item{}} },
+		Step: func(state, input, output any) []any {
 			before := state.(item)
 			req := input.(*request)
 			var after []item
@@ -57,13 +57,13 @@ func keyModel(slackUs int64) *porcupine.NondeterministicModel {
 			} else {
 				after = replies(before, req, output.(*variant), slackUs)
 			}
-			states := make([]interface{}, 0, len(after))
+			states := make([]any, 0, len(after))
 			for _, one := range after {
 				states = append(states, one)
 			}
 			return states
 		},
-		Hash: func(state interface{}) uint64 {
+		Hash: func(state any) uint64 {
 			it := state.(item)
 			var h maphash.Hash
 			h.SetSeed(hashSeed)
