@@ -1,8 +1,6 @@
 module raftcached/tests/exporter
 
-go 1.21
-
-require github.com/prometheus/memcached_exporter v0.14.4
+go 1.27
 
 require (
 	github.com/alecthomas/kingpin/v2 v2.4.0 // indirect
@@ -19,6 +17,7 @@ require (
 	github.com/prometheus/client_model v0.6.1 // indirect
 	github.com/prometheus/common v0.54.0 // indirect
 	github.com/prometheus/exporter-toolkit v0.11.0 // indirect
+	github.com/prometheus/memcached_exporter v0.14.4 // indirect
 	github.com/prometheus/procfs v0.12.0 // indirect
 	github.com/xhit/go-str2duration/v2 v2.1.0 // indirect
 	golang.org/x/crypto v0.22.0 // indirect
@@ -30,3 +29,5 @@ require (
 	google.golang.org/protobuf v1.34.0 // indirect
 	gopkg.in/yaml.v2 v2.4.0 // indirect
 )
+
+tool github.com/prometheus/memcached_exporter/cmd/memcached_exporter
