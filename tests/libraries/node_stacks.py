@@ -1,4 +1,4 @@
-"""Express and Fastify, on this machine's Node.js, and on the oldest and the newest of conda-forge."""
+"""Express and Fastify, in their current and their oldest supported versions."""
 
 import base64
 import dataclasses
@@ -32,21 +32,12 @@ LIMITS = dict.fromkeys(
 @dataclasses.dataclass(frozen=True)
 class Versions:
     name: str
-    # A version of conda-forge's `nodejs`, or "" for the machine's.
-    node: str = ""
     # These replace the versions of the lock file.
     packages: str = ""
-
-    def node_directory(self) -> pathlib.Path:
-        if not self.node:
-            return pathlib.Path(shutil.which("node") or "/usr/bin/node").parent
-        create = f"micromamba create -qy -p ./env --override-channels -c conda-forge 'nodejs={self.node}'"
-        return cached(f"node-runtime-{self.node.replace('*', 'any')}", create) / "env/bin"
 
     def commands(self) -> str:
         """Adds the packages to the working directory, and then ours by the page's command."""
         return f"""
-            export PATH={self.node_directory()}:$PATH
             export npm_config_ignore_scripts=true npm_config_audit=false npm_config_loglevel=error
             {self.packages and f"npm install --silent --save-exact {self.packages}"}
             {PACKAGE}/build .
@@ -62,13 +53,12 @@ class Versions:
 
 
 ALL_PACKAGES = json.loads((APPS / "package.json").read_bytes())["dependencies"]
-LATEST = Versions("latest", "*", " ".join(f"{name}@latest" for name in ALL_PACKAGES))
+LATEST = Versions("latest", " ".join(f"{name}@latest" for name in ALL_PACKAGES))
 CURRENT = LATEST if IS_NEWEST else Versions("current")
-NEWEST = LATEST if IS_NEWEST else Versions("26", "26", "connect-redis@11.0.0")
 OLDEST = Versions(
-    "18", "18", "express@4.17.1 express-session@1.17.0 connect-redis@8.1.0 redis@4.7.1"
+    "oldest-express", "express@4.17.1 express-session@1.17.0 connect-redis@8.1.0 redis@4.7.1"
 )
-OLDEST_FASTIFY = Versions("20", "20", "fastify@5.0.0 @fastify/cookie@11.0.1")
+OLDEST_FASTIFY = Versions("oldest-fastify", "fastify@5.0.0 @fastify/cookie@11.0.1")
 
 
 @dataclasses.dataclass(eq=False)
@@ -86,7 +76,6 @@ class Express(Stack):
 
     def install(self) -> None:
         self.modules = self.versions.install() / "node_modules"
-        self.node = self.versions.node_directory() / "node"
 
     def settings(self, setup: Setup) -> str:
         """The page's code. A stock store gets the same options, but none of our package."""
@@ -110,7 +99,7 @@ class Express(Stack):
         (setup.home / "node_modules").symlink_to(self.modules)
         for name in (f"{self.framework}.js", "connect-redis.mjs", "steps.js"):
             shutil.copy(APPS / name, setup.home)
-        argv = [self.node, f"{self.framework}.js"]
+        argv = ["node", f"{self.framework}.js"]
         return [setup.process(argv, PORT=setup.http_port, SESSION_SECRET=SECRET)]
 
     def key(self, cookie: str) -> str:
@@ -135,8 +124,7 @@ EXPRESS = Express("express", CURRENT, ON_REDIS | ON_MEMCACHED, is_quick=True)
 STACKS = [
     EXPRESS,
     FASTIFY,
+    Express("express-rolling", CURRENT, ON_REDIS, options="rolling: true,"),
     Express("express-oldest", OLDEST, ON_REDIS),
     Fastify("fastify-oldest", OLDEST_FASTIFY, ON_REDIS),
-    Express("express-newest", NEWEST, ON_REDIS, options="rolling: true,"),
-    Fastify("fastify-newest", NEWEST, ON_REDIS),
 ]

@@ -9,7 +9,7 @@ import subprocess
 import promises
 from browser import Browser
 from cluster import HOST, Process, free_ports
-from node_stacks import APPS, EXPRESS, FASTIFY, NEWEST, OLDEST, ON_REDIS, Fastify, Versions
+from node_stacks import APPS, CURRENT, EXPRESS, FASTIFY, OLDEST, ON_REDIS, Fastify, Versions
 from shopping import Shopper, same
 from stack import IS_NEWEST
 from web import Site
@@ -39,13 +39,13 @@ def full_test_a_hundred_pages_change_one_session(site: Site) -> None:
             same({page[0] for page in pool.map(user.page, steps, pair * TAB_COUNT)}, {200})
 
 
-def full_test_parse_dashboard_on_the_oldest_node(site: Site) -> None:
+def full_test_parse_dashboard_on_the_oldest_express(site: Site) -> None:
     use_parse_dashboard(site, OLDEST, "parse-dashboard@8.2.0 express@4.17.1 express-session@1.17.0")
 
 
-def full_test_parse_dashboard_on_the_newest_node(site: Site) -> None:
+def full_test_parse_dashboard_on_the_current_express(site: Site) -> None:
     pinned = "parse-dashboard@10.0.2 express@5.3.0 express-session@1.19.0"
-    use_parse_dashboard(site, NEWEST, re.sub(r"@\S+", "", pinned) if IS_NEWEST else pinned)
+    use_parse_dashboard(site, CURRENT, re.sub(r"@\S+", "", pinned) if IS_NEWEST else pinned)
 
 
 def use_parse_dashboard(site: Site, versions: Versions, packages: str) -> None:
@@ -58,7 +58,7 @@ def use_parse_dashboard(site: Site, versions: Versions, packages: str) -> None:
     shutil.rmtree(home / "node_modules/package-json")
     shutil.copy(APPS / "dashboard.mjs", home)
     for port, (_, agent) in zip(ports, site.agents, strict=True):
-        argv = [versions.node_directory() / "node", home / "dashboard.mjs", port, f"{HOST}:{agent}"]
+        argv = ["node", home / "dashboard.mjs", port, f"{HOST}:{agent}"]
         site.run(Process(f"dashboard-{port}", argv, site.directory), port)
     user, copied = Browser(), Browser()
 
