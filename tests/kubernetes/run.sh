@@ -37,7 +37,7 @@ if [ "$*" = page ] || [ "$*" = quorum ] || [ "${1-}" = production ]; then
             prometheus || exit 1
     fi
     [ -d "$tools/python/websockets" ] ||
-        python3 -m pip install -qq --target "$tools/python" websockets==15.0.1 || exit 1
+        python3 -m pip install -qq --target "$tools/python" websockets==17.4 || exit 1
     # The environment is empty, so that no variable points kubectl or helm to another cluster.
     environment=(-i "PATH=$tools/bin:$PATH" "RAFTCACHED_BIN=$RAFTCACHED_BIN"
         "PYTHONPATH=$tools/python:tests/shared:tests/machines:tests/stores")

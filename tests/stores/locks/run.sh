@@ -18,7 +18,7 @@ install_sets() {
 
 install_redsync() {
     local version
-    for version in 4.11.0 4.18.1; do
+    for version in 4.11.0 4.18.2; do
         mkdir "$1/$version"
         cd "$1/$version"
         cp "$2" .
