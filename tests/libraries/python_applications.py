@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from browser import Browser, Page
 from cluster import HOST, ROOT, Process, free_ports, wait_until
-from python_stacks import interpreter, pinned, pip_install
+from python_stacks import pinned, pip_install
 from shopping import same
 from stack import blocks
 from testbed import TIMEOUT_S
@@ -15,8 +15,8 @@ from web import Site
 
 PASSWORD = "for-tests"
 I_HATE_MONEY = {
-    "oldest": "ihatemoney==6.1.5 flask==2.2.0 werkzeug==2.2.3 gunicorn==27.0.1",
-    "newest": "ihatemoney==7.2.1 flask==3.1.3 gunicorn==27.0.1",
+    "oldest": "ihatemoney==6.1.5 flask==2.3.3 werkzeug==2.3.7 gunicorn==27.0.1",
+    "current": "ihatemoney==7.2.1 flask==3.1.3 gunicorn==27.0.1",
 }
 
 
@@ -26,7 +26,7 @@ class Project:
     def __init__(self, site: Site, page: str, versions: str, pins: str) -> None:
         self.site, self.home = site, site.home(f"{page}-{versions}")
         self.env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-        self.shell(f"{ROOT}/integrations/python/build . && {interpreter(versions)} -m venv venv")
+        self.shell(f"{ROOT}/integrations/python/build . && python3 -m venv venv")
         self.env["PATH"] = f"{self.home}/venv/bin:{self.env['PATH']}"
         self.shell(f"pip {pip_install(versions, pins)}; {blocks(page)['install']}")
         # gunicorn keeps a socket in the home directory.
@@ -83,7 +83,7 @@ def logs_out(user: Browser, ports: Sequence[int], private: str, action: str) -> 
 def django_admin(site: Site, versions: str) -> None:
     """One server has WSGI, and the other ASGI."""
     [django] = re.findall(r"^django==.*", pinned(versions), re.MULTILINE)
-    project = Project(site, "django", versions, f"{django} gunicorn==27.0.1 uvicorn==0.38.0")
+    project = Project(site, "django", versions, f"{django} gunicorn==27.0.1 uvicorn==0.59.1")
     project.shell("django-admin startproject shop .")
     code = blocks("django")["settings"] + blocks("django")["extras"]
     project.add_settings("shop/settings.py", code + "CSRF_USE_SESSIONS = True\n")
@@ -136,13 +136,13 @@ def full_test_djangos_admin_on_the_oldest_versions(site: Site) -> None:
     django_admin(site, "oldest")
 
 
-def full_test_djangos_admin_on_the_newest_versions(site: Site) -> None:
-    django_admin(site, "newest")
+def full_test_djangos_admin_on_the_current_versions(site: Site) -> None:
+    django_admin(site, "current")
 
 
 def full_test_i_hate_money_on_the_oldest_versions(site: Site) -> None:
     i_hate_money(site, "oldest")
 
 
-def full_test_i_hate_money_on_the_newest_versions(site: Site) -> None:
-    i_hate_money(site, "newest")
+def full_test_i_hate_money_on_the_current_versions(site: Site) -> None:
+    i_hate_money(site, "current")

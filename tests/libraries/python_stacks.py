@@ -1,16 +1,15 @@
-"""Django and Flask under gunicorn, on this machine's Python, and on the oldest and the newest."""
+"""Django and Flask under gunicorn, in their current and their oldest supported versions."""
 
 import dataclasses
 import pathlib
 import re
+import sys
 
 from cluster import HOST, ROOT, Process
 from stack import IS_NEWEST, OURS, Outcome, Port, Setup, Stack, blocks, cached
 
 APPS = pathlib.Path(__file__).with_name("python")
 LIBRARY = ROOT / "integrations/python/src"
-# Each name has a file of pinned packages. Other Pythons than the machine's come from conda-forge.
-PYTHONS = {"current": None, "oldest": "3.10", "newest": "3.15"}
 
 DJANGO_SETTINGS = """
 ALLOWED_HOSTS, SECRET_KEY, ROOT_URLCONF = ["127.0.0.1"], "for tests", "django_shop"
@@ -53,14 +52,6 @@ FLASK_SESSION = {
 }
 
 
-def interpreter(versions: str) -> str:
-    if PYTHONS[versions] is None and not IS_NEWEST:
-        return "python3"
-    package = "python" if IS_NEWEST and versions != "oldest" else f"python={PYTHONS[versions]}"
-    script = f"micromamba create --quiet --yes --prefix ./conda --channel conda-forge {package}"
-    return str(cached(package.replace("=", "-"), script) / "conda/bin/python3")
-
-
 def pip_install(versions: str, pins: str) -> str:
     """Returns the arguments of pip, without the versions if NEWEST asks for that."""
     if IS_NEWEST and versions != "oldest":
@@ -75,7 +66,7 @@ def pinned(versions: str) -> str:
 @dataclasses.dataclass(eq=False)
 class Python(Stack):
     name: str
-    # A key of `PYTHONS`.
+    # The name of a file of pinned packages in `APPS`.
     versions: str = "current"
     is_quick: bool = False
     # gunicorn loads the application, and then forks this many workers.
@@ -87,14 +78,13 @@ class Python(Stack):
         self.limits = dict.fromkeys(rows, Outcome.WRONG)
 
     def install(self) -> None:
-        self.python = interpreter(self.versions)
         arguments = pip_install(self.versions, pinned(self.versions))
-        script = f"{self.python} -m pip {arguments} --target . --root-user-action ignore"
+        script = f"{sys.executable} -m pip {arguments} --target . --root-user-action ignore"
         self.packages = cached(f"python-{self.versions}", script)
 
     def serve(self, setup: Setup, module: str, settings: str) -> list[Process]:
         (setup.home / "settings.py").write_text(setup.adapt(settings))
-        gunicorn = [self.python, "-m", "gunicorn", "--preload", "--threads", 8]
+        gunicorn = [sys.executable, "-m", "gunicorn", "--preload", "--threads", 8]
         gunicorn += ["--workers", self.workers, "--bind", f"{HOST}:{setup.http_port}"]
         variables = {
             "PYTHONPATH": f"{self.packages}:{LIBRARY}:{APPS}",
@@ -169,8 +159,6 @@ STACKS = [
     Django("django", is_quick=True),
     Flask("flask", is_quick=True),
     Django("django-every-request", saves_every_request=True, workers=2),
-    Django("django-oldest", "oldest"),
-    Flask("flask-oldest", "oldest"),
-    Django("django-newest", "newest", workers=2),
-    Flask("flask-newest", "newest", workers=2),
+    Django("django-oldest", "oldest", workers=2),
+    Flask("flask-oldest", "oldest", workers=2),
 ]

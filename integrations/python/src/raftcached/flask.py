@@ -4,7 +4,7 @@ import contextlib
 import os
 import re
 import secrets
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import flask.sessions
@@ -168,7 +168,7 @@ class SessionInterface(flask.sessions.SessionInterface):
     def _set_cookie(self, app: Flask, session: Session, response: Response) -> None:
         signer = _signer(app)
         # The cookie gets the item's slack, because it is renewed only with the item.
-        expires = datetime.now(timezone.utc) + timedelta(seconds=_lifetime(app).ttl)
+        expires = datetime.now(UTC) + timedelta(seconds=_lifetime(app).ttl)
         response.set_cookie(
             self.get_cookie_name(app),
             signer.sign(session.sid).decode() if signer else session.sid,

@@ -61,7 +61,7 @@ class _TolerantUnpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         try:
             found = super().find_class(module, name)
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             return _Missing
         if not callable(found) or (isinstance(found, type) and not issubclass(found, enum.Enum)):
             return found
