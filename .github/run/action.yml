@@ -1,5 +1,5 @@
 name: Run as root
-description: Installs Rust and micromamba, runs a command as root, and keeps the logs of a failure
+description: Installs the toolchains, runs a command as root, and keeps the logs of a failure
 
 inputs:
   command:
@@ -9,7 +9,26 @@ inputs:
 runs:
   using: composite
   steps:
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: actions/setup-python@v7
+      with: { python-version: "3.15" }
+    - uses: actions/setup-node@v7
+      with: { node-version: "26" }
+    - uses: actions/setup-go@v7
+      with: { go-version: "1.27", cache: false }
+    - uses: actions/setup-java@v6
+      with: { distribution: temurin, java-version: "25" }
+    - uses: mamba-org/setup-micromamba@v3
+    # The makers of GCC and Maven have no action, and Ubuntu's packages are too old.
+    - shell: bash
+      run: |
+        cd "$RUNNER_TEMP"
+        micromamba create --quiet --yes --prefix ./gcc --channel conda-forge gcc=16 gxx=16
+        mvn -q -B dependency:copy -DoutputDirectory=. \
+          -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin
+        tar -xzf apache-maven-*-bin.tar.gz
+        mkdir toolchains
+        ln -s "$PWD"/gcc/bin/{cc,c++,gcc,g++} "$PWD"/apache-maven-*/bin/mvn toolchains
+        echo "$PWD/toolchains" >> "$GITHUB_PATH"
     - shell: bash
       env:
         COMMAND: ${{ inputs.command }}
@@ -26,7 +45,7 @@ runs:
         sudo tar -czf test-logs.tar.gz -C target test-logs || [ $? = 1 ]
         echo "name=logs-$GITHUB_JOB-$(uuidgen)" >> "$GITHUB_OUTPUT"
     - if: failure() || cancelled()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: ${{ steps.logs.outputs.name }}
         path: test-logs.tar.gz

@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0, persist-credentials: false }
       - if: github.ref_type == 'tag'
         run: dist/check-tag "$GITHUB_REF_NAME"
@@ -33,12 +33,12 @@ jobs:
     needs: ci
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/run
         with:
           command: tests/run --packages release | xargs tests/run --install && dist/build --release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: release, path: target/packages/release, if-no-files-found: error }
 
   list:
@@ -47,7 +47,7 @@ jobs:
     outputs:
       stages: ${{ steps.list.outputs.stages }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - id: list
         run: |
@@ -63,7 +63,7 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.list.outputs.stages) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/run
         with:
