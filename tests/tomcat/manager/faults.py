@@ -28,7 +28,7 @@ class Shopper:
                 return
             try:
                 status, text = self.user.visit(tomcat, f"user/add:cart:{number}/get:cart")
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 status, text = 503, ""
             expect(self.user.id, session_id)
             if status in (500, 503):

@@ -100,7 +100,7 @@ class Base:
 
 
 class Tomcat(Base):
-    def __init__(self, site: "Site", name: str) -> None:
+    def __init__(self, site: Site, name: str) -> None:
         self.site = site
         self.agent, self.agent_port = site.cluster.agent(site.directory, f"{name}-agent")
         self.proxy = TextProxy(self.agent_port)
@@ -232,7 +232,7 @@ class User(Browser):
     def key(self) -> str:
         return f"sess:localhost:/:{self.id}"
 
-    def copy(self) -> "User":
+    def copy(self) -> User:
         """Another browser with the present cookie."""
         other = User()
         other.cookies = dict(self.cookies)
@@ -265,7 +265,7 @@ class User(Browser):
         expect(status, 303)
         return urllib.parse.urlsplit(target).path
 
-    def log_in(self, first: Tomcat, second: Tomcat) -> "User":
+    def log_in(self, first: Tomcat, second: Tomcat) -> User:
         expect(self.do(first, "user", "/members"), "form")
         expect(self.request(first.port, self.submit_login(second)), (200, "ada "))
         return self
