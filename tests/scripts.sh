@@ -24,12 +24,12 @@ tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
 python="$tools/python-checks" node="$tools/javascript-checks"
 [ -x "$python/bin/ruff" ] ||
     python3 -m pip install -qq --no-compile --target "$python" \
-        ruff==0.15.0 mypy==1.19.1 types-PyYAML || exit 1
+        ruff==0.17.8 mypy==2.5.0 types-PyYAML==6.0.12.20261230 || exit 1
 [ -x "$node/node_modules/.bin/eslint" ] ||
     npm install --loglevel error --no-audit --no-fund --ignore-scripts --prefix "$node" \
-        eslint@9.39.1 @eslint/js@9.39.1 globals@14.0.0 || exit 1
+        eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0 || exit 1
 [ -x "$tools/actionlint" ] ||
-    GOBIN="$tools" go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7 || exit 1
+    GOBIN="$tools" go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 || exit 1
 export PYTHONPATH="$python" MYPYPATH=tests/shared:tests/kubernetes NODE_PATH="$node/node_modules"
 
 passed=0
@@ -63,9 +63,12 @@ mapfile -t scripts < <(tracked '*.sh' tests/run tests/quick .ci/run dist/{build,
 # SC2016 is off, because many scripts pass code to another shell in single quotes.
 check shellcheck --external-sources --exclude=SC2016 "${scripts[@]}"
 
-check over '*.py' "$python/bin/ruff" check --quiet --line-length 110 \
+# tests/packages/run.sh copies two files to machines that have only the Python of Debian 12.
+versions=(--target-version py315
+    --config 'per-file-target-version = { "tests/{packages/connections,shared/processes}.py" = "py311" }')
+check over '*.py' "$python/bin/ruff" check "${versions[@]}" --quiet --line-length 110 \
     --select ANN,B,E,F,I,RUF,UP,W --ignore ANN401,RUF005
-check over '*.py' "$python/bin/ruff" format --quiet --line-length 100 --check
+check over '*.py' "$python/bin/ruff" format "${versions[@]}" --quiet --line-length 100 --check
 for folder in $(over '*.py' dirname | sort -u); do
     # mypy checks one folder at a time, because folders have modules of the same names.
     options=()

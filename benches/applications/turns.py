@@ -5,14 +5,12 @@ import random
 import statistics
 import sys
 from collections.abc import Callable
-from typing import TypeVar
 
 from cluster import Process, free_ports
 from deployment import FORWARDER
 from testbed import Testbed, launch
 
 ROUND_COUNT = 3
-Server = TypeVar("Server")
 
 
 def distant(site: Testbed, store_port: int, round_trip_s: float) -> int:
@@ -29,7 +27,7 @@ def distant(site: Testbed, store_port: int, round_trip_s: float) -> int:
     return port
 
 
-def take_turns(
+def take_turns[Server](
     servers: dict[str, Server], turn_count: int, measure: Callable[[Server], float]
 ) -> dict[str, list[float]]:
     """Returns each server's median in each round."""

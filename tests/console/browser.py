@@ -10,21 +10,20 @@ import time
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-Found = TypeVar("Found")
 # A name that leads the browser to this machine, as if a page came from elsewhere.
 ANOTHER_MACHINE = "another-machine"
 
 
-def wait_for(what: str, get: Callable[[], Found], seconds: float = 20) -> Found:
+def wait_for[Found](what: str, get: Callable[[], Found], seconds: float = 20) -> Found:
     """Returns the first result of `get` that is true."""
     deadline = time.monotonic() + seconds
     while True:
         try:
             if found := get():
                 return found
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass
         if deadline < time.monotonic():
             raise TimeoutError(f"not seen within {seconds} s: {what}")
@@ -45,7 +44,7 @@ class Browser:
         )
         self.port_file = Path(directory, "DevToolsActivePort")
 
-    def open(self, url: str) -> "Page":
+    def open(self, url: str) -> Page:
         """Opens a page in a new tab, which hides the others."""
         port = int(wait_for("Chromium", self.port_file.read_text).split("\n")[0])
         request = urllib.request.Request(f"http://127.0.0.1:{port}/json/new?{url}", method="PUT")

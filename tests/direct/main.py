@@ -3,8 +3,6 @@
 Each node has a network namespace. All clients begin on the leader, which is the worst case.
 """
 
-from __future__ import annotations
-
 import os
 import pathlib
 import re

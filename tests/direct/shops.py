@@ -1,7 +1,5 @@
 """Applications with the clients of the page, and users whose sessions count their clicks."""
 
-from __future__ import annotations
-
 import collections
 import itertools
 import os

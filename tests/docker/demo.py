@@ -3,8 +3,6 @@
 usage: demo.py COMPOSE...    the words of the Compose command, with the files
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -3,8 +3,6 @@
 usage: image.py COMPOSE...    the words of the Compose command
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pathlib

@@ -1,7 +1,5 @@
 """Renders the Helm chart, and checks the objects that its values give."""
 
-from __future__ import annotations
-
 import json
 import pathlib
 import shutil

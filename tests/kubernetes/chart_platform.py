@@ -1,7 +1,5 @@
 """Checks the chart's values for access, pod security and monitoring. production.py runs them."""
 
-from __future__ import annotations
-
 import base64
 import json
 import pathlib

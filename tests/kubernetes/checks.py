@@ -1,7 +1,5 @@
 """Plays one cluster of Kubernetes for each check; see run.sh."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Applications that write and read all the time, and judge each reply."""
 
-from __future__ import annotations
-
 import ctypes
 import random
 import socket

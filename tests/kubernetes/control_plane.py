@@ -1,7 +1,5 @@
 """Starts the real control plane of Kubernetes, and sends requests to its API server."""
 
-from __future__ import annotations
-
 import functools
 import http.client
 import json

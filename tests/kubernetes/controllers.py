@@ -1,7 +1,5 @@
 """Creates and replaces pods as the controllers of Kubernetes do."""
 
-from __future__ import annotations
-
 import pathlib
 from concurrent.futures import ThreadPoolExecutor
 

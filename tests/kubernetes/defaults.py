@@ -3,8 +3,6 @@
 Each check has a namespace of its own, in which no kubelet starts pods.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import subprocess

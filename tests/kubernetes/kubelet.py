@@ -1,7 +1,5 @@
 """Starts pods as a kubelet does: in namespaces of their own, as their manifest says."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import itertools

@@ -1,7 +1,5 @@
 """A client that uses TLS and logs in, with SASL or with a text password."""
 
-from __future__ import annotations
-
 import dataclasses
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Runs the pods that the API server holds with kubelet.py, and reports their status."""
 
-from __future__ import annotations
-
 import base64
 import threading
 import time

@@ -1,7 +1,5 @@
 """Reads the manifests, and checks what needs no pod."""
 
-from __future__ import annotations
-
 import json
 import re
 

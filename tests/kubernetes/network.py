@@ -1,7 +1,5 @@
 """Connects the pods, each in a network namespace of its own."""
 
-from __future__ import annotations
-
 import itertools
 import pathlib
 import subprocess

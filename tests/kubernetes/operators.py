@@ -1,7 +1,5 @@
 """Stands in for cert-manager and the Prometheus Operator, on the objects of the API server."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Types the commands of docs/kubernetes.md, and checks what the page promises; see run.sh."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """Evaluates network policies as a network plugin would, because the test's network has none."""
 
-from __future__ import annotations
-
 from kubelet import Manifest
 
 Labels = dict[str, str]

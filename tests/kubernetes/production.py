@@ -1,7 +1,5 @@
 """Follows docs/helm.md, and upgrades from the chart of the last release; see run.sh."""
 
-from __future__ import annotations
-
 import json
 import os
 import pathlib

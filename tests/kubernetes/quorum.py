@@ -1,7 +1,5 @@
 """Checks that the real scheduler and controllers keep the quorum and the items; see run.sh."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Serves `kubectl exec` as a kubelet does, with the WebSocket protocol v5.channel.k8s.io."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What a framework supplies to the table: how to install and start its small application."""
 
-from __future__ import annotations
-
 import abc
 import dataclasses
 import datetime

@@ -1,7 +1,5 @@
 """Plays the situations on each store of a stack, prints the outcomes, and judges our library."""
 
-from __future__ import annotations
-
 import collections
 import concurrent.futures
 import contextlib

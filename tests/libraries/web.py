@@ -1,7 +1,5 @@
 """The web servers of a test, on README's deployment."""
 
-from __future__ import annotations
-
 import contextlib
 import pathlib
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Two PHP sites with the default prefix begin on one cluster, and the blog moves t
 machine has the nodes, agents and web servers of both. Their users click throughout.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Follows the manual steps on bare machines, and then makes them worse; see run.sh."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
@@ -184,7 +182,9 @@ def slow_syncs(machine: Machine) -> str:
     """Compiles the library that makes syncs slow, and returns the variables that switch it on."""
     source = ROOT / "tests/src/slow_syncs.c"
     library = machine.root / "usr/local/lib/slow_syncs.so"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", str(library), str(source)], check=True)
+    subprocess.run(
+        ["cc", "-std=gnu23", "-shared", "-fPIC", "-o", str(library), str(source)], check=True
+    )
     (machine.root / HOME / "delay").write_text("50000")
     return f"LD_PRELOAD=/usr/local/lib/slow_syncs.so SYNC_DELAY_FILE=/{HOME}/delay"
 

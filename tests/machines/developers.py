@@ -6,8 +6,6 @@ ONLY picks the commands that match, as their pages show them. The output of each
 target/test-logs/developers, where commands also leave their files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -1,7 +1,5 @@
 """Machines with systemd that are installed in one of the manual's ways, and set up with `setup`."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import shutil

@@ -1,7 +1,5 @@
 """Bare machines: each has a network, a host name and a file system of its own."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import shlex

@@ -3,8 +3,6 @@
 An ordinary user types them, and another one owns the processes.
 """
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """Machines that run systemd, and the package for them."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import shutil

@@ -5,8 +5,6 @@ application on the same three machines, after `cargo install`. QUICK=1 puts only
 the failures.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 QUICK=1 leaves out the step that waits for the command's timeout.
 """
 
-from __future__ import annotations
-
 import os
 import pty
 import subprocess

@@ -5,8 +5,6 @@ usage: shown.py STAGE    prints the commands that ELSEWHERE gives to a stage, as
 Pages are named by their path from docs/.
 """
 
-from __future__ import annotations
-
 import os
 import pathlib
 import re

@@ -4,8 +4,6 @@ The machines begin as the documents of the old release describe them: nodes and 
 package, with a secret and an edited option file.
 """
 
-from __future__ import annotations
-
 import os
 import pathlib
 import re

@@ -1,7 +1,5 @@
 """Users of site.php, who notice a logout, a lost click and a failed page."""
 
-from __future__ import annotations
-
 import threading
 import urllib.request
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Nobody is logged out, and no answered change is lost, when an agent dies or the cluster grows."""
 
-from __future__ import annotations
-
 import subprocess
 
 from cluster import HOST, wait_until

@@ -1,7 +1,5 @@
 """Web servers (nginx and PHP-FPM) with the shop, installed by the blocks of the manual's pages."""
 
-from __future__ import annotations
-
 import os
 import pathlib
 import re

@@ -1,7 +1,5 @@
 """A user of the shop in apps/Shop.php, and a direct look at the stored items."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

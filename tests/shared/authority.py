@@ -1,7 +1,5 @@
 """A certificate authority of openssl, for certificates that raftcached has not made itself."""
 
-from __future__ import annotations
-
 import pathlib
 import subprocess
 

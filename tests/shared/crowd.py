@@ -1,7 +1,5 @@
 """Users who click all the time, and notice each logout and each lost change."""
 
-from __future__ import annotations
-
 import collections
 import concurrent.futures
 import contextlib

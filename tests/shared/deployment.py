@@ -4,8 +4,6 @@ Each node advertises a forwarder that delays its peer connections. The data dire
 memory, and each sync is delayed, so that the host's disk has no part in a measurement.
 """
 
-from __future__ import annotations
-
 import os
 import pathlib
 import subprocess
@@ -34,7 +32,9 @@ class Deployment(RaftCluster):
         self.links: list[Process] = []
         library, delay = self.files / "slow_syncs.so", self.files / "sync-delay"
         source = ROOT / "tests/src/slow_syncs.c"
-        subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", library, source], check=True)
+        subprocess.run(
+            ["cc", "-std=gnu23", "-shared", "-fPIC", "-O1", "-o", library, source], check=True
+        )
         delay.write_text(str(round(sync_s * 1e6)))
         self.environment = os.environ | {"LD_PRELOAD": str(library), "SYNC_DELAY_FILE": str(delay)}
         secret = [self.binary(), "secret", "--dir", self.files]

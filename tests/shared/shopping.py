@@ -1,14 +1,12 @@
 """A user of the small application that tests/libraries/README.md describes."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import contextlib
 import copy
 import http.client
 import json
 from collections.abc import Callable
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from browser import TIMEOUT_S, Browser, Page, SlowPage
 from cluster import wait_until
@@ -27,9 +25,6 @@ class WebServer(Protocol):
         """Returns a test of whether a later page of this session waits for a lock."""
 
 
-Server = TypeVar("Server", bound=WebServer)
-
-
 def shown(page: Page) -> dict[str, Any]:
     assert page[0] == 200, (page[0], page[1][:300])
     return json.loads(page[1])
@@ -39,7 +34,7 @@ def same(found: object, expected: object) -> None:
     assert found == expected, f"{found!r:.500} instead of {expected!r:.500}"
 
 
-class Shopper(Browser, Generic[Server]):
+class Shopper[Server: WebServer](Browser):
     """Opens a first page at once, by default a login."""
 
     def __init__(self, server: Server, steps: str = "login:ann") -> None:

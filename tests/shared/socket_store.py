@@ -3,8 +3,6 @@
 usage: socket_store.py STORED_MAX COMMAND...
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

@@ -1,7 +1,5 @@
 """README's deployment with two agents, and whatever a test starts beside it."""
 
-from __future__ import annotations
-
 import contextlib
 import pathlib
 import shutil

@@ -1,7 +1,5 @@
 """A proxy for the memcached text protocol that counts what clients send, and loses replies."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import re
