@@ -14,10 +14,7 @@ from testbed import TIMEOUT_S
 from web import Site
 
 PASSWORD = "for-tests"
-I_HATE_MONEY = {
-    "oldest": "ihatemoney==6.1.5 flask==2.3.3 werkzeug==2.3.7 gunicorn==27.0.1",
-    "current": "ihatemoney==7.2.1 flask==3.1.3 gunicorn==27.0.1",
-}
+I_HATE_MONEY = "ihatemoney==7.2.1 flask==3.1.3 gunicorn==27.0.1"
 
 
 class Project:
@@ -110,8 +107,9 @@ def django_admin(site: Site, versions: str) -> None:
         logs_out(user, ports, "/admin/", "/admin/logout/")
 
 
-def i_hate_money(site: Site, versions: str) -> None:
-    project = Project(site, "flask", versions, I_HATE_MONEY[versions])
+def full_test_i_hate_money(site: Site) -> None:
+    """No release of this application accepts the oldest Flask."""
+    project = Project(site, "flask", "current", I_HATE_MONEY)
     project.env["IHATEMONEY_SETTINGS_FILE_PATH"] = str(project.home / "settings.cfg")
     project.add_settings(
         "settings.cfg",
@@ -138,11 +136,3 @@ def full_test_djangos_admin_on_the_oldest_versions(site: Site) -> None:
 
 def full_test_djangos_admin_on_the_current_versions(site: Site) -> None:
     django_admin(site, "current")
-
-
-def full_test_i_hate_money_on_the_oldest_versions(site: Site) -> None:
-    i_hate_money(site, "oldest")
-
-
-def full_test_i_hate_money_on_the_current_versions(site: Site) -> None:
-    i_hate_money(site, "current")
