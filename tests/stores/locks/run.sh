@@ -8,7 +8,8 @@ installed="${CARGO_TARGET_DIR:-$root/target}/locks"
 # shellcheck source=tests/shared/cached.sh
 . "$root/tests/shared/cached.sh"
 
-# Each line of the file is one set of Python packages.
+# Each line of the file is one set of Python packages. The old sets bring `distutils` and `cgi`,
+# because Python no longer has these modules.
 install_sets() {
     local set
     while read -ra set; do
