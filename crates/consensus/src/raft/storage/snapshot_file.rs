@@ -473,7 +473,29 @@ mod tests {
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(&fixture, &written).unwrap();
         }
-        assert_eq!(written, std::fs::read(fixture).unwrap());
+        let stored = std::fs::read(&fixture).unwrap();
+        assert_eq!(unpacked(&written), unpacked(&stored));
+
+        drop(store);
+        std::fs::write(dir.path().join("snapshot-0000000000000009"), stored).unwrap();
+        let found = SnapshotStore::open(disk(dir.path())).unwrap().1.unwrap();
+        assert_eq!((found.meta, found.restored.digest()), (meta, engine.digest()));
+    }
+
+    /// The parts of a file as the format describes them. lz4 has many encodings of the same bytes,
+    /// so each block gives its number and its unpacked bytes.
+    fn unpacked(file: &[u8]) -> Vec<Vec<u8>> {
+        let (head, mut rest) = file.split_at(8);
+        let mut parts = vec![head.to_vec()];
+        while !rest.is_empty() {
+            let word = |at: usize| u32::from_le_bytes(rest[at..at + 4].try_into().unwrap());
+            let (block, later) = rest.split_at(16 + word(12) as usize);
+            assert_eq!(word(0), crc32fast::hash(&block[4..]));
+            let packed = Packed { raw_len: word(8), bytes: block[16..].to_vec().into() };
+            parts.extend([block[4..8].to_vec(), packed.unpack().unwrap().to_vec()]);
+            rest = later;
+        }
+        parts
     }
 
     /// Method: incompressible values, so that the file has several pieces.
