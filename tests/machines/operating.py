@@ -259,13 +259,16 @@ class Operator:
 
     def delete_by_prefix(self) -> None:
         sessions = ["memc.sess.key.a", ":1:django.contrib.sessions.cachea"]
-        page = "operating/delete-by-prefix.md"
         for key in [*sessions, "memc.sess.key.lock.a", ":1:page"]:
             self.store("shop", key)
         for said in ("1 items would be deleted", "1 items deleted", "1 items deleted"):
-            self.until("shop", self.pages.take(page, "sudo raftcached delete --prefix"), said)
+            line = self.pages.take(
+                "operating/delete-by-prefix.md", "sudo raftcached delete --prefix"
+            )
+            self.until("shop", line, said)
         self.store("shop", "page")
-        self.until("shop", self.pages.take(page, "sudo raftcached delete --all"), "deleted")
+        line = self.pages.take("operating/delete-by-prefix.md", "sudo raftcached delete --all")
+        self.until("shop", line, "deleted")
         self.ask("shop", "mg page", "EN")
         # Later steps look for this item, which is no session by its name.
         self.store("shop", "session")

@@ -25,7 +25,7 @@ impl SlowSyncs {
         let library = dir.join(format!("{name}.so"));
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/slow_syncs.c");
         let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source);
+        compiler.args(["-std=gnu23", "-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source);
         let output = compiler.output().context("cc")?;
         ensure!(output.status.success(), "cc: {}", String::from_utf8_lossy(&output.stderr));
         Ok(Self { library, file: dir.join(name) })

@@ -65,7 +65,9 @@ class Scenario(scenario.Scenario):
     def __init__(self, store, directory, arguments):
         options = protection.node_options(store) if arguments.kind == "raftcached" else []
         super().__init__(arguments.kind, directory, options)
-        self.is_protected, self.protection = arguments.kind == "raftcached", None
+        # A rate limiter has counters, and no sessions.
+        self.is_protected = arguments.kind == "raftcached" and not store.is_limiter
+        self.protection = None
         self.found_key = None
         self.store, self.front_name = store, arguments.front or store.front
         self.is_balanced = store.servers > 1 and not store.is_limiter

@@ -20,7 +20,7 @@ pub enum PorcupineError {
         stderr: String,
     },
     /// There is no `go` command.
-    #[error("the porcupine judge needs Go 1.21 or newer: no `go` in PATH")]
+    #[error("the porcupine judge needs Go 1.27 or newer: no `go` in PATH")]
     GoMissing,
     /// A history could not be written.
     #[error("porcupine judge, writing {}", path.display())]

@@ -29,7 +29,7 @@ impl Exporter {
             .arg("github.com/prometheus/memcached_exporter/cmd/memcached_exporter")
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("exporter"))
             .output()
-            .context("the exporter needs Go 1.21 or newer")?;
+            .context("the exporter needs Go 1.27 or newer")?;
         let said = String::from_utf8_lossy(&built.stderr);
         ensure!(built.status.success(), "the exporter cannot be built: {said}");
         Ok(program)
