@@ -24,7 +24,10 @@ fn leadership_leaves_a_slow_node_and_stays_away() -> Result<()> {
         client.set("session", 0, 0, b"alice")?;
         let said = bed.hosts.at(1, || nodes.run(&status))?;
         said.check(1, page.says.first().context("a verdict")?)?;
-        ensure!(without_figures(&said.text).starts_with(&without_figures(&page.says.join("\n"))));
+        // The page's cluster has disks, and this one warns of its empty start.
+        let lines = said.text.lines().filter(|it| !it.contains("The cluster started empty"));
+        let said = lines.collect::<Vec<_>>().join("\n");
+        ensure!(without_figures(&said).starts_with(&without_figures(&page.says.join("\n"))));
         ensure!(nodes.leader(1)? != 0, "n1 still leads");
         Ok(())
     })?;

@@ -146,7 +146,9 @@ def main() -> int:
             if not arguments.needs:
                 report.skip(name, "git does not have the last release")
             continue
-        for major in arguments.tomcat or ([10] if is_quick and 10 in suite.majors else suite.majors):
+        for major in arguments.tomcat or (
+            [10] if is_quick and 10 in suite.majors else suite.majors
+        ):
             if arguments.needs:
                 print(f"tomcat {major}\n{suite.needs} {major}")
             else:
