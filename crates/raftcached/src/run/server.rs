@@ -191,16 +191,15 @@ fn end_by(config: &Config, fatal: Fatal) -> anyhow::Result<Option<Ending>> {
 }
 
 fn removed(config: &Config) {
-    let name = &config.name;
-    match &config.data_dir {
-        Some(DataDir { path, .. }) => tracing::warn!(
-            "{name} was removed from its cluster: stopping; to let it join again, delete {} first",
-            path.display()
-        ),
-        None => tracing::warn!(
-            "{name} was removed from its cluster: stopping; started again, it would join again"
-        ),
-    }
+    let next = match &config.data_dir {
+        Some(DataDir { path, .. }) => {
+            format!("to let it join again, delete {} first", path.display())
+        }
+        None => "started again, it would join again".to_owned(),
+    };
+    let text = format!("{} was removed from its cluster: stopping; {next}", config.name);
+    tracing::warn!("{text}");
+    service::staying_away(&text);
 }
 
 /// Deletes the file of `member recover`, which is not needed once the node serves clients.

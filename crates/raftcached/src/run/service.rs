@@ -16,6 +16,13 @@ pub(crate) fn stopping(how: &str) {
     notify(&[NotifyState::Stopping, NotifyState::Status(how)]);
 }
 
+/// Reports that the node ends on purpose, for the reason `why`. systemd takes an exit before
+/// readiness for a failure, whatever the exit status, and would start the node again and again.
+pub(crate) fn staying_away(why: &str) {
+    notify(&[NotifyState::Ready]);
+    stopping(why);
+}
+
 /// Asks for more time to stop, because a successor's copy of the items has advanced.
 pub(crate) fn extend_stop() {
     let status = NotifyState::Status("waiting until another node has copied the items");
