@@ -118,7 +118,9 @@ def two_dead_with_disks(scene: Scene) -> None:
 
     for i in dead:
         nodes.kill(i)
-    see_on(page, "the last resort is shown", "#verdict", "only if they are lost for good: ")
+    see_on(
+        page, "the last resort is shown", "#verdict", "only if they are lost for good, run as root"
+    )
     scene.follow(page, "#verdict", NODES[own])
     see_items(nodes, own)
 

@@ -49,11 +49,11 @@ pub(crate) fn command(node: &Member, subcommand: &str) -> String {
     format!("raftcached {subcommand} {option} {}", node.admin)
 }
 
-/// As [`command`], with the place, because a node takes changes only from its own machine. The
-/// command follows a colon, and must end its sentence or precede a semicolon: by these marks,
-/// `status` and the console keep it in one piece.
+/// As [`command`], with the user and the place from which every node takes changes. `sudo` would
+/// fail in a container. The command follows a colon, and must end its sentence or precede a
+/// semicolon: by these marks, `status` and the console keep it in one piece.
 pub(crate) fn command_on(node: &Member, subcommand: &str) -> String {
-    format!("on the machine of {}: {}", node.name, command(node, subcommand))
+    format!("as root on the machine of {}: {}", node.name, command(node, subcommand))
 }
 
 /// The first of `names`, and the number of the others.

@@ -113,7 +113,7 @@ impl Health {
 }
 
 const START_A_NODE: &str =
-    ". Start a node with raftcached server, or name the address of another one with --cluster";
+    ". Start a node, which raftcached setup creates, or name another one with --cluster";
 /// A node asks its peers before it answers, for half a second or four heartbeats at most.
 const LIMIT: Duration = Duration::from_secs(5);
 

@@ -47,8 +47,8 @@ mod tests {
             || Heard::unreachable(String::new(), true),
             || Heard::unreachable(String::new(), false),
         );
-        let remove = "Start n3 again. Only if it is lost for good, run on the machine of n1: \
-                      raftcached member remove n3 --cluster a:1";
+        let remove = "Start n3 again. Only if it is lost for good, run as root on the machine of \
+                      n1: raftcached member remove n3 --cluster a:1";
         let cases = [
             (ended(), true, vec![3], remove),
             (ended(), false, vec![], "Start n3 again."),

@@ -62,7 +62,7 @@ mod tests {
                 },
                 "Leader priorities: n1 has 0, n2 has 2. Leader priorities are suspended until the \
                  next election or transfer, because an operator has chosen n1. To end this, run \
-                 on the machine of n1: raftcached member move-leader n2 --cluster a:1",
+                 as root on the machine of n1: raftcached member move-leader n2 --cluster a:1",
             ),
             (|it| it[0].priority = priority(2), "Leader priorities: n1 has 2."),
         ];

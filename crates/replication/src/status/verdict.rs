@@ -10,7 +10,7 @@ use crate::members::heard::{Heard, MemberStatus};
 use crate::members::lost_quorum::recover;
 use crate::members::plan::tolerance;
 use crate::status::ClusterStatus;
-use crate::words::{command, command_on};
+use crate::words::command_on;
 
 /// The kinds of verdicts, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -166,15 +166,14 @@ fn without_quorum(answers: &[MemberStatus], here: &Here) -> String {
 fn with_recovery(answers: &[MemberStatus], here: &Here, survivor: &MemberStatus) -> String {
     let (me, down) = (&here.me.name, names(answers, |answer| answer.reply().is_none()));
     let count = answers.iter().filter(|answer| answer.voter).count();
-    let place = if survivor.id == here.id { command } else { command_on };
-    let recover = place(&survivor.member, &recover(&survivor.member));
+    let recover = command_on(&survivor.member, &recover(&survivor.member));
     let is_gone = |answer: &MemberStatus| answer.voter && matches!(answer.said, Heard::Replaced);
     if count - answers.iter().filter(|answer| is_gone(answer)).count() < majority(count) {
         let gone = names(answers, is_gone);
         let left = names(answers, |answer| answer.voter && answer.reply().is_some());
         return format!(
             "NO QUORUM: {gone} came back with empty memory, and only {left} still has items; to \
-             continue with these: {recover}"
+             continue with these, run {recover}"
         );
     }
     let forgets =
@@ -182,13 +181,13 @@ fn with_recovery(answers: &[MemberStatus], here: &Here, survivor: &MemberStatus)
     if count - answers.iter().filter(|answer| forgets(answer)).count() < majority(count) {
         return format!(
             "NO QUORUM: {me} cannot reach {down}; without data directories, a restart of {} does \
-             not restore the quorum; only if their processes have ended: {recover}",
+             not restore the quorum; only if their processes have ended, run {recover}",
             names(answers, forgets)
         );
     }
     format!(
         "NO QUORUM: {me} cannot reach {down}; reads and writes fail until enough nodes are back; \
-         only if they are lost for good: {recover}"
+         only if they are lost for good, run {recover}"
     )
 }
 

@@ -67,7 +67,7 @@ async fn ask<'a>(
         match http::post(address, "/v1/members/recover", &request, SAVE_LIMIT).await {
             Ok(reply) if reply.status == FORBIDDEN => {
                 let why = reply.error().unwrap_or_default();
-                let error = format!("{why}: run the command on the machine of {from}");
+                let error = format!("run the command as root on the machine of {from}: {why}");
                 return (Some(address), Exit::Unsafe, json!({ "error": error }));
             }
             Ok(reply) if reply.status != MISDIRECTED => {
