@@ -13,7 +13,7 @@ from machine import DEADLINE_S, OWNER, ROOT_USER, Machine, run
 from shown import commands
 
 NEW, NODE, AGENT = commands("Deploy a cluster", "README.md")
-FAILED, REFUSED, KILLED = 1, 4, 137
+FAILED, USAGE, REFUSED, KILLED = 1, 2, 4, 137
 STATE = (
     "find /etc/raftcached /etc/needrestart /etc/systemd/system /usr/local/bin/*raftcached* "
     "/usr/local/bin/.*raftcached* /usr/local/lib/systemd -printf '%p %m %u:%g {}\\n' 2> /dev/null"
@@ -125,6 +125,13 @@ class Mistakes:
         self.harmless("n3", NODE, REFUSED, "n1.example:21211: no connection", "open its TCP port")
         self.close_port("n1", "-D")
 
+    def a_typo_is_refused_while_the_cluster_is_new(self) -> None:
+        self.harmless("n3", NODE.replace("n2.example", "n2.exmaple"), REFUSED, "check the name")
+        self.harmless("n3", NODE.split(" n2")[0], REFUSED, "the same machines as for `setup new`")
+        self.harmless("n3", f"{NODE} n2.example", USAGE, "named twice")
+        other = from_cargo(NEW).replace("n3.example", "shop.example")
+        self.harmless("n1", other, REFUSED, "raftcached.toml (n1.example:21211, n2.example")
+
     def a_small_machine_and_a_taken_name_are_refused(self) -> None:
         self.set_memory("small", 470)
         self.harmless("small", NODE, REFUSED, "128 MiB for items needs 640 MiB of memory")
@@ -146,14 +153,15 @@ class Mistakes:
         self.store("n3", "of-memcached")
         self.harmless("n3", NODE, REFUSED, "11211", "--port")
         self.close_port("n2", "-A")
-        status, said = self.fleet.attempt("n3", f"{NODE} --port 11210")
-        assert status == FAILED and "n2.example:21211: no connection" in said, said
+        self.harmless("n3", f"{NODE} --port 11210", REFUSED, "n2.example:21211: no connection")
         self.close_port("n2", "-D")
+        if not os.environ.get("QUICK"):
+            self.the_own_closed_port_is_named()
+        assert WHOLE in self.fleet.type("n3", f"{NODE} --port 11210")
 
     def the_own_closed_port_is_named(self) -> None:
-        self.machines["n3"].type("sudo systemctl stop raftcached")
         self.close_port("n3", "-A")
-        status, said = self.fleet.attempt("n3", NODE)
+        status, said = self.fleet.attempt("n3", f"{NODE} --port 11210")
         assert status == FAILED and "open its TCP port 21211 to them" in said, said
         self.close_port("n3", "-D")
 
@@ -205,7 +213,9 @@ class Mistakes:
         self.machines["n1"].until("sudo raftcached member remove shop")
         self.machines["shop"].until("! sudo systemctl is-active raftcached")
         status, said = self.fleet.attempt("shop", NODE)
-        assert status == FAILED and "journalctl --unit raftcached" in said, said
+        assert status == FAILED and "delete /var/lib/raftcached first" in said, said
+        state = self.machines["shop"].type("systemctl show -p SubState -p Result raftcached")
+        assert sorted(state.split()) == ["Result=success", "SubState=dead"], state
 
 
 def main() -> int:
@@ -218,10 +228,10 @@ def main() -> int:
         mistakes.a_second_founder_is_refused,
         mistakes.a_wrong_secret_is_refused,
         mistakes.a_closed_port_is_named,
+        mistakes.a_typo_is_refused_while_the_cluster_is_new,
         mistakes.a_small_machine_and_a_taken_name_are_refused,
         mistakes.the_second_node_is_interrupted_at_each_step,
         mistakes.a_busy_port_is_refused_and_another_one_works,
-        *([] if os.environ.get("QUICK") else [mistakes.the_own_closed_port_is_named]),
         mistakes.the_backup_is_of_the_cluster_and_not_of_the_memcached,
         mistakes.a_second_run_changes_nothing,
         mistakes.a_secret_is_pasted,

@@ -193,6 +193,9 @@ impl Setup {
         let addresses = peers.with_members();
         kept_node.iter().try_for_each(|kept| kept.check(&site, &addresses, role, name))?;
         kept_agent.iter().try_for_each(|kept| kept.check(&site, &addresses, port))?;
+        if role != Role::ApplicationHost && peers.are_new() {
+            kept_node.iter().try_for_each(|kept| kept.check_same_machines(&site))?;
+        }
         let node = match kept_node {
             None if role != Role::ApplicationHost => Some(new_node(role, &site, &peers, name)?),
             // The file may be a copy from another machine.
@@ -201,6 +204,10 @@ impl Setup {
             }
             kept => kept,
         };
+        if role == Role::Node && !is_repeated && peers.are_new() {
+            site.check_is_named("name the same machines as for `setup new`")?;
+            peers.check_can_form()?;
+        }
         let agent = AgentFile::choose(&site, kept_agent, &addresses, port, node.as_ref())?;
         let node = node.filter(|_| role != Role::ApplicationHost);
         let setup = Self { site, program, secrets, node, agent };
@@ -232,6 +239,7 @@ impl Setup {
         let of_node = node.iter().flat_map(|NodeFile { name, memory_limit, text, .. }| {
             let node = ("node", format!("{name}, with {} for items", bytes(*memory_limit)));
             let chosen = [
+                ("nodes", site.machines()),
                 ("peers", format!("{}, with mutual TLS", site.peer_listen())),
                 ("data", site.data_dir().display().to_string()),
                 ("metrics", site.metrics_listen().to_string()),

@@ -113,6 +113,23 @@ impl NodeFile {
             Role::Founder(_) | Role::Node | Role::ApplicationHost => Ok(()),
         }
     }
+
+    /// Fails if the command names other machines than this file. A new cluster waits for each
+    /// machine in the file, so a typo there must not outlast the corrected command.
+    pub(super) fn check_same_machines(&self, site: &Site) -> anyhow::Result<()> {
+        let has_all = |all: &[HostPort], of: &[HostPort]| of.iter().all(|it| all.contains(it));
+        ensure!(
+            has_all(&self.join, &site.peers) && has_all(&site.peers, &self.join),
+            "the new cluster waits for the machines in {} ({}), and setup changes no such file: \
+             name those, or correct them there and in {AGENT_FILE}, and run \
+             `sudo systemctl restart --no-block {} {}`",
+            site.file(NODE_FILE).display(),
+            listed(&self.join, ", "),
+            site.node_unit(),
+            site.agent_unit()
+        );
+        Ok(())
+    }
 }
 
 /// `agent.env`.

@@ -103,14 +103,25 @@ impl Peers {
         Ok(())
     }
 
-    /// If a new cluster waits for machines that do not reply: `Ok` with their names if they only
-    /// have no node yet, and otherwise `Err`.
-    pub(super) fn awaited(&self) -> Option<Result<Vec<&str>, ()>> {
-        let is_new = self.nodes().next().is_some() && self.nodes().all(|node| !node.has_cluster);
-        let hosts = self.failures().map(|(address, failure)| {
-            (*failure == Unvisited::NoNode).then_some(address.host.as_str()).ok_or(())
-        });
-        (is_new && self.failures().next().is_some()).then(|| hosts.collect())
+    /// Whether nodes reply, and none of them has a cluster yet.
+    pub(super) fn are_new(&self) -> bool {
+        self.nodes().next().is_some() && self.nodes().all(|node| !node.has_cluster)
+    }
+
+    /// Fails if a new cluster would wait for a machine that needs more than its `setup node`.
+    pub(super) fn check_can_form(&self) -> anyhow::Result<()> {
+        let is_well = self.failures().all(|(_, failure)| *failure == Unvisited::NoNode);
+        ensure!(is_well, "the new cluster needs all its nodes:{}", self.troubles());
+        Ok(())
+    }
+
+    /// The machines without a node, if a new cluster waits for them. Fails if it cannot form.
+    pub(super) fn awaited(&self) -> anyhow::Result<Vec<&str>> {
+        if !self.are_new() {
+            return Ok(Vec::new());
+        }
+        self.check_can_form()?;
+        Ok(self.failures().map(|(address, _)| address.host.as_str()).collect())
     }
 
     /// A line with the cause and the remedy for each machine that has not replied.
@@ -202,10 +213,10 @@ mod tests {
 
     #[test]
     fn a_new_cluster_may_wait_only_for_machines_without_a_node() {
-        assert_eq!(peers("bnn").awaited(), Some(Ok(vec!["n2", "n3"])));
-        assert_eq!(peers("bnu").awaited(), Some(Err(())));
+        assert_eq!(peers("bnn").awaited().unwrap(), ["n2", "n3"]);
+        assert!(peers("bnu").awaited().unwrap_err().to_string().contains("n3:21211: no conn"));
         for letters in ["bbb", "mnn", "nnn"] {
-            assert_eq!(peers(letters).awaited(), None, "{letters}");
+            assert!(peers(letters).awaited().unwrap().is_empty(), "{letters}");
         }
     }
 }

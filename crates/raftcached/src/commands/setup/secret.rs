@@ -29,8 +29,9 @@ pub(super) fn obtain(role: Role, site: &Site) -> anyhow::Result<Secrets> {
         let Some(text) = text else { continue };
         ensure!(
             open(&text, kind.owner)?.trust().trusts.contains(&wanted.uses),
-            "{} is the secret of another cluster, and setup overwrites none: use --instance for a \
-             further cluster, or move the file away if it is not in use",
+            "{} is the secret of another cluster, and setup overwrites none: if that cluster is \
+             not in use, move each file *.secret of that directory away; for a further cluster, \
+             use --instance",
             site.file(kind.file).display()
         );
     }

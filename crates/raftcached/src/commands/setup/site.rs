@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{bail, ensure};
 use replication::is_this_machine;
 
 use super::SetupOptions;
@@ -26,7 +26,8 @@ pub(super) struct Site {
 impl Site {
     /// Fails if the options do not give each listener a port of its own.
     pub(super) fn new(options: &SetupOptions) -> anyhow::Result<Self> {
-        let (instance, peers) = (options.instance.clone(), distinct(options.nodes.clone()));
+        let (instance, peers) = (options.instance.clone(), options.nodes.clone());
+        ensure!(distinct(peers.clone()) == peers, "a machine is named twice: name each one once");
         let peer_port = peers.first().map_or(PEER_PORT, |peer| peer.port);
         ensure!(peers.iter().all(|it| it.port == peer_port), "give all nodes the same peer port");
         let client_port = match &instance {
@@ -117,13 +118,19 @@ impl Site {
              one, move that directory away first",
             self.data_dir().display()
         );
-        let own = self.peers.iter().find(|peer| is_own(peer));
-        own.map(drop).with_context(|| {
-            format!(
-                "none of these machines is this one, {}: run `setup new` on one of the nodes",
-                host_name()
-            )
-        })
+        self.check_is_named("run `setup new` on one of the nodes")
+    }
+
+    /// Fails with `remedy` unless one of the peers is this machine.
+    pub(super) fn check_is_named(&self, remedy: &str) -> anyhow::Result<()> {
+        let is_named = self.peers.iter().any(is_own);
+        ensure!(is_named, "none of these machines is this one, {}: {remedy}", host_name());
+        Ok(())
+    }
+
+    /// The machines that the operator has named.
+    pub(super) fn machines(&self) -> String {
+        self.peers.iter().map(|peer| peer.host.as_str()).collect::<Vec<_>>().join(", ")
     }
 
     /// The commands for the other machines of a new cluster.
@@ -222,7 +229,7 @@ mod tests {
     #[test]
     fn the_printed_words_name_the_same_cluster() {
         for (given, want) in [
-            ("a b,c a:21211", "a b c"),
+            ("a:21211 b,c", "a b c"),
             ("::1 [::2] [::3]:21211 -p 11210", "::1 ::2 ::3"),
             ("a:21311 [::1]:21311 --instance blog", "--instance blog a:21311 '[::1]:21311'"),
         ] {
@@ -245,6 +252,7 @@ mod tests {
     fn ports_that_collide_and_names_that_escape_are_refused() {
         for (words, why) in [
             ("a:11211", "must differ"),
+            ("a b a:21211", "named twice"),
             ("a -p 31210", "must differ"),
             ("a b:21311", "the same peer port"),
             ("a --instance blog", "a peer port of its own"),

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use replication::status::Severity;
 
 use super::Setup;
@@ -23,22 +23,23 @@ use crate::streams::print_line;
 /// If a service ends, a peer is in trouble, or nothing changes for too long.
 pub(super) fn until_served(setup: &Setup) -> anyhow::Result<()> {
     let (mut known, mut news_at, mut shown_at) = (BTreeSet::new(), Instant::now(), Instant::now());
+    let mut shown = String::new();
     while let Some(Obstacle { text, applied, has_started }) = obstacle(setup)? {
         let peers = Peers::visit(&setup.site.peers, &setup.secrets)?;
-        match peers.awaited().filter(|_| has_started) {
-            Some(Ok(hosts)) => {
-                print_line(format_args!(
-                    "This machine is set up. The cluster serves once `setup node` has run on {}.",
-                    hosts.join(" and ")
-                ));
-                return Ok(());
-            }
-            Some(Err(())) => bail!("the new cluster needs all its nodes:{}", peers.troubles()),
-            None => {}
+        if has_started
+            && let hosts = peers.awaited()?
+            && !hosts.is_empty()
+        {
+            print_line(format_args!(
+                "This machine is set up. The cluster serves once `setup node` has run on {}.",
+                hosts.join(" and ")
+            ));
+            return Ok(());
         }
-        if SHOWN_EVERY < shown_at.elapsed() {
+        let pause = if text == shown { REPEATED_EVERY } else { SHOWN_EVERY };
+        if pause < shown_at.elapsed() {
             print_line(format_args!("{text}"));
-            shown_at = Instant::now();
+            (shown, shown_at) = (text.clone(), Instant::now());
         }
         if known.insert((text.clone(), applied)) {
             news_at = Instant::now();
@@ -137,4 +138,5 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 const ASK_WITHIN: Duration = Duration::from_secs(3);
 const SHOWN_EVERY: Duration = Duration::from_secs(2);
+const REPEATED_EVERY: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
