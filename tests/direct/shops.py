@@ -40,7 +40,7 @@ def write_program(name: str, file: str) -> pathlib.Path:
     settings = BLOCKS[name]
     if name == "phpredis":
         (WORK / "php.ini").write_text(settings)
-        settings = block(ROOT / "docs/sessions/php.md", "redis-guard")
+        settings = block(ROOT / "docs/sessions/php-extensions.md", "redis-guard")
     template = (pathlib.Path(__file__).parent / "apps" / file).read_text()
     program = WORK / f"{name}-{file}"
     program.write_text(re.sub(".* SETTINGS\n", lambda _: settings, template))

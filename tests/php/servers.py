@@ -64,7 +64,7 @@ def blocks(framework: str) -> dict[str, str]:
 
 def settings(framework: str, store: str, home: pathlib.Path) -> dict[str, str]:
     """The files that select a store, by name."""
-    page = blocks(framework)
+    page = blocks(framework) | blocks(f"{framework}-extensions")
     if framework == "php":
         inis = {
             "ours": page["handler-settings"],

@@ -77,7 +77,7 @@ def is_locked(port: int, sessions: list[str]) -> bool:
 def php_servers(name: str, settings: dict[str, str]) -> Store:
     return Store(
         name,
-        "php",
+        "php-extensions",
         "PHPSESSID",
         php,
         has_day=False,

@@ -183,7 +183,7 @@ def openstack(place):
 def php(place):
     settings = place.work / "settings"
     settings.mkdir()
-    text = block("php", "settings", place)
+    text = block("php-extensions", "settings", place)
     text += "".join(f"{name} = {value}\n" for name, value in place.settings.items())
     (settings / "sessions.ini").write_text(text, encoding="utf-8")
     shutil.copy(APPS / "session.php", place.work)
@@ -196,17 +196,17 @@ def phpredis(place, names):
     """`names` are the blocks of the page that go into php.ini."""
     settings = place.work / "settings"
     settings.mkdir()
-    text = "".join(block("php", name, place) for name in names)
+    text = "".join(block("php-extensions", name, place) for name in names)
     text += "".join(f"{name} = {value}\n" for name, value in place.settings.items())
     (settings / "sessions.ini").write_text(text, encoding="utf-8")
-    fill("phpredis.php", "php", place, "index.php")
+    fill("phpredis.php", "php-extensions", place, "index.php")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
         "PHP_CLI_SERVER_WORKERS": "10", "PHP_INI_SCAN_DIR": f":{settings}"}
 
 
 def symfony(place):
     shutil.copy(APPS / "symfony.php", place.work / "index.php")
-    text = f"<?php\n{block('symfony', 'redis-guard' if place.is_redis else 'guard', place)}"
+    text = f"<?php\n{block('symfony-extensions', 'redis-guard' if place.is_redis else 'guard', place)}"
     (place.work / "Sessions.php").write_text(text, encoding="utf-8")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
         "PHP_CLI_SERVER_WORKERS": "4"}
@@ -221,11 +221,11 @@ def mediawiki(place):
 
 
 def laravel(place):
-    fill("laravel.php", "laravel", place, "index.php")
+    fill("laravel.php", "laravel-extensions", place, "index.php")
     if not place.is_redis:
-        text = f"<?php\n{block('laravel', 'guard', place)}"
+        text = f"<?php\n{block('laravel-extensions', 'guard', place)}"
         (place.work / "Sessions.php").write_text(text, encoding="utf-8")
-    settings = block("laravel", "redis" if place.is_redis else "settings", place)
+    settings = block("laravel-extensions", "redis" if place.is_redis else "settings", place)
     (place.work / ".env").write_text(settings, encoding="utf-8")
     (place.work / "bootstrap/cache").mkdir(parents=True)
     # A worker for each user, so that an outage hits all of them in the middle of a page.
@@ -334,12 +334,12 @@ FAST_PAGES = {"max_execution_time": "2"}
 STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9, in_quick=True, needs_reserve=True),
     Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7", needs_reserve=True),
-    Store("php", "php", "PHPSESSID", php, settings=FAST_PAGES, in_quick=True),
-    Store("symfony", "symfony", "PHPSESSID", symfony),
+    Store("php", "php-extensions", "PHPSESSID", php, settings=FAST_PAGES, in_quick=True),
+    Store("symfony", "symfony-extensions", "PHPSESSID", symfony),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
     Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4),
     # Laravel and SimpleSAMLphp send absolute times in whole seconds, which cost up to a second.
-    Store("laravel", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
+    Store("laravel", "laravel-extensions", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
           short_s=3, has_short_outage=True, in_other_debian=False),
     Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp, REPORTS_LOSS,
           short_s=3, renews_on_read=False, has_short_outage=True,
@@ -354,13 +354,14 @@ STORES = (
     Store("express", "express", "connect.sid", express, FINAL_LOGOUT),
     Store("spring", "spring", "SESSION", spring),
     with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9, needs_reserve=True),
-    with_redis("php-redis", "php", "PHPSESSID", lambda place: phpredis(place, ["redis"]),
+    with_redis("php-redis", "php-extensions", "PHPSESSID", lambda place: phpredis(place, ["redis"]),
                REPORTS_LOSS, has_endless_sessions=False, settings={"session.use_strict_mode": "1"}),
-    with_redis("php-redis-locking", "php", "PHPSESSID",
+    with_redis("php-redis-locking", "php-extensions", "PHPSESSID",
                lambda place: phpredis(place, ["redis", "redis-locking"]),
                REPORTS_LOSS | LOCKS, has_endless_sessions=False, settings=FAST_PAGES),
-    with_redis("symfony-redis", "symfony", "PHPSESSID", symfony, has_endless_sessions=False),
-    with_redis("laravel-redis", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
+    with_redis("symfony-redis", "symfony-extensions", "PHPSESSID", symfony,
+               has_endless_sessions=False),
+    with_redis("laravel-redis", "laravel-extensions", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
                short_s=3, in_quick=True),
     with_redis("django-redis", "django", "sessionid", django, FINAL_LOGOUT, renews_on_read=False),
     with_redis("flask-redis", "flask", "session", flask, REPORTS_LOSS, has_endless_sessions=False),

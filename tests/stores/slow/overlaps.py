@@ -22,7 +22,9 @@ from browser import Browser, SlowPage, count, wait_serving
 
 DEFAULTS = pages.blocks(pathlib.Path(__file__).with_name("defaults.md"))
 # Both runs turn PHP's warnings into errors, because PHP reports a failed lock in no other way.
-DEFAULTS["php/redis-guard"] = pages.block(stores.PAGES / "php.md", "redis-guard")
+DEFAULTS["php-extensions/redis-guard"] = pages.block(
+    stores.PAGES / "php-extensions.md", "redis-guard"
+)
 # tomcats.py covers Tomcat, tests/libraries our packages, and OpenStack's tokens never change.
 OTHERS = {None, "tomcat", "openstack", *stores.PASTED_PAGES}
 STORES = {store.name: store for store in stores.STORES if store.page not in OTHERS}

@@ -29,18 +29,18 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
         Generated::Fastify => (page!("express"), &["fastify"], &[]),
         Generated::Flask => (page!("flask"), PLAIN, &[]),
         Generated::Laravel => {
-            (page!("laravel"), &["guard", "provider", "settings"], &["redis-provider", "redis"])
+            (page!("laravel-extensions"), &["guard", "provider", "settings"], &["redis-provider", "redis"])
         }
         Generated::LaravelHandler => (page!("laravel"), HANDLER, &[]),
         Generated::Mediawiki => (page!("mediawiki"), PLAIN, &[]),
-        Generated::Php => (page!("php"), PLAIN, &["redis", "redis-locking", "redis-guard"]),
+        Generated::Php => (page!("php-extensions"), PLAIN, &["redis", "redis-locking", "redis-guard"]),
         Generated::PhpHandler => (page!("php"), HANDLER, &[]),
         Generated::Rack => (page!("rails"), &["rack"], &[]),
         Generated::Rails => (page!("rails"), PLAIN, &[]),
         Generated::Simplesamlphp => (page!("simplesamlphp"), GUARDED, &[]),
         Generated::Spring => (page!("spring"), PLAIN, REDIS),
         Generated::SpringManager => (page!("spring"), MANAGER, &[]),
-        Generated::Symfony => (page!("symfony"), GUARDED, &["redis-guard", "settings"]),
+        Generated::Symfony => (page!("symfony-extensions"), GUARDED, &["redis-guard", "settings"]),
         Generated::SymfonyHandler => {
             (page!("symfony"), &["handler-service", "handler-settings"], &[])
         }
