@@ -111,7 +111,7 @@ class Mistakes:
         self.harmless("n3", NEW, REFUSED, "n1.example:21211 is already in use", "`setup node`")
 
     def a_wrong_secret_is_refused(self) -> None:
-        self.machines["n3"].type("raftcached secret && head -c 700 node.secret > cut.secret")
+        self.machines["n3"].type("raftcached secret && head -n -2 node.secret > cut.secret")
         line = NODE.split(" | ")[1]
         self.harmless("n3", f"{line} < node.secret", REFUSED, "another secret", "take the secret")
         self.harmless("n3", f"{line} < cut.secret", REFUSED, "copy the whole file")

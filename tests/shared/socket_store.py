@@ -41,19 +41,32 @@ def receive(notify: socket.socket, stored: list[tuple[str, int]], stored_max: in
             os.close(fd)
 
 
+def watch_ends() -> int:
+    """Returns a descriptor that counts the ends of child processes."""
+    ends = os.eventfd(0)
+
+    def note(*_: object) -> None:
+        if os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+            os.eventfd_write(ends, 1)
+
+    # Portable builds of Python have no `os.pidfd_open`.
+    signal.signal(signal.SIGCHLD, note)
+    return ends
+
+
 def main(stored_max: int, command: list[str]) -> None:
     notify = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     notify.bind("")
     os.environ["NOTIFY_SOCKET"] = "@" + notify.getsockname()[1:].decode()
     os.environ["FDSTORE"] = str(stored_max)
     stored: list[tuple[str, int]] = []
+    ended = watch_ends()
     pid = start(command, stored)
     signal.signal(signal.SIGHUP, lambda *_: os.kill(pid, signal.SIGTERM))
     while True:
-        ended = os.pidfd_open(pid)
         while notify.fileno() in select.select([notify.fileno(), ended], [], [])[0]:
             receive(notify, stored, stored_max)
-        os.close(ended)
+        os.eventfd_read(ended)
         if os.waitpid(pid, 0)[1] != 0:
             sys.exit("the service has failed")
         pid = start(command, stored)
