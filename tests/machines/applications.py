@@ -187,7 +187,9 @@ class Applications:
 
     def no_flush_crosses(self) -> None:
         with self.blog.turn:
-            assert "OK" in self.ask_blog("echo flush_all")
+            refusal = self.ask_blog("echo flush_all")
+            assert "ERROR" in refusal and "sessions" in refusal, refusal
+            self.n1.type("sudo raftcached delete --all --end-sessions --admin 127.0.0.1:31311")
             pages = [user.open(self.servers(BLOG)[0]) for user in self.blog.users]
             assert pages == [ANONYMOUS] * USER_COUNT
             self.blog.users = [User(user.name) for user in self.blog.users]
