@@ -89,7 +89,7 @@ pub(crate) fn wait_raised(fleet: &Fleet, node: usize) -> Result<()> {
     fleet.member(node, "finish-upgrade")?.check(4, "there is no upgrade to finish")
 }
 
-fn status_says(fleet: &Fleet, node: usize, text: &str) -> Result<()> {
+pub(crate) fn status_says(fleet: &Fleet, node: usize, text: &str) -> Result<()> {
     let said = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(node)))?.text;
     ensure!(said.contains(text), "{said}");
     Ok(())

@@ -11,7 +11,7 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 use crate::rolling::replace;
-use crate::state_versions::{lose_the_founder, upgrade_and_roll_back, wait_raised};
+use crate::state_versions::{lose_the_founder, status_says, upgrade_and_roll_back};
 
 /// A log entry with a command that the old version does not know would stop all old nodes.
 ///
@@ -151,7 +151,9 @@ fn a_founder_of_the_last_release_keeps_a_new_cluster_at_its_version() -> Result<
     let fleet = Fleet::new(3)?;
     let start = |(node, program)| fleet.start_version(program, node, &fleet.join(3));
     [&*new, &new, &old].into_iter().enumerate().try_for_each(start)?;
-    wait_raised(&fleet, 2)?;
+    fleet.wait_ready(2, SOON)?;
+    // Below its own state version, the old node would advise `finish-upgrade` instead.
+    wait_for("the raise", SOON, || status_says(&fleet, 2, "not finished: upgrade n3"))?;
     fleet.member(0, "finish-upgrade")?.check(4, "first upgrade n3")?;
     fleet.finish()
 }

@@ -28,12 +28,16 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
         Generated::Express => (page!("express"), PLAIN, &[]),
         Generated::Fastify => (page!("express"), &["fastify"], &[]),
         Generated::Flask => (page!("flask"), PLAIN, &[]),
-        Generated::Laravel => {
-            (page!("laravel-extensions"), &["guard", "provider", "settings"], &["redis-provider", "redis"])
-        }
+        Generated::Laravel => (
+            page!("laravel-extensions"),
+            &["guard", "provider", "settings"],
+            &["redis-provider", "redis"],
+        ),
         Generated::LaravelHandler => (page!("laravel"), HANDLER, &[]),
         Generated::Mediawiki => (page!("mediawiki"), PLAIN, &[]),
-        Generated::Php => (page!("php-extensions"), PLAIN, &["redis", "redis-locking", "redis-guard"]),
+        Generated::Php => {
+            (page!("php-extensions"), PLAIN, &["redis", "redis-locking", "redis-guard"])
+        }
         Generated::PhpHandler => (page!("php"), HANDLER, &[]),
         Generated::Rack => (page!("rails"), &["rack"], &[]),
         Generated::Rails => (page!("rails"), PLAIN, &[]),
