@@ -30,6 +30,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group;
 use rustls::pki_types::UnixTime;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -231,7 +232,9 @@ fn configs(
 
 #[expect(deprecated, reason = "see the comment on rustls in Cargo.toml")]
 fn crypto_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    // The default order begins with P-384, which takes several times as long.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
 }
 
 const ALPN: &[u8] = b"h2";

@@ -56,7 +56,7 @@ impl Authority {
     ///
     /// If the system has no random numbers.
     pub fn create(name: &str, days: Option<u32>) -> Result<(Self, Issued), IssueError> {
-        let (key, mut params) = (KeyPair::generate()?, params(name, days));
+        let (key, mut params) = (new_key()?, params(name, days));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let own = Issued { certificate: params.self_signed(&key)?, key, until: params.not_after };
@@ -88,7 +88,7 @@ impl Authority {
             Owner::Node(name, hosts) => (name, node_uri(name), hosts),
             Owner::Agent(name) => (name, agent_uri(name), [].as_slice()),
         };
-        let (key, mut params) = (KeyPair::generate()?, params(name, days));
+        let (key, mut params) = (new_key()?, params(name, days));
         params.subject_alt_names.push(SanType::URI(uri.try_into()?));
         for host in hosts {
             params.subject_alt_names.push(match host.parse::<IpAddr>() {
@@ -179,6 +179,12 @@ fn distinguished_name(reader: BERReader<'_, '_>) -> ASN1Result<DistinguishedName
         })
     })?;
     Ok(name)
+}
+
+/// P-256, because handshakes with rcgen's default, P-384, prolong each failover by tens of
+/// milliseconds.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn skip(reader: BERReader<'_, '_>) -> ASN1Result<()> {

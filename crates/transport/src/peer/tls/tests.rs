@@ -28,6 +28,19 @@ fn a_good_certificate_is_taken_and_names_its_node() {
     }
 }
 
+#[test]
+fn handshakes_use_the_fast_curves() {
+    let Secrets { node, agent } = Secrets::create().unwrap();
+    for key in [node, agent].map(|text| rcgen::KeyPair::from_pem(key_of(&text)).unwrap()) {
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+    assert_eq!(crypto_provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+}
+
+fn key_of(secret: &str) -> &str {
+    &secret[secret.find("-----BEGIN PRIVATE KEY").unwrap()..]
+}
+
 /// Method: one property of a good certificate is broken at a time.
 #[test]
 fn a_certificate_that_peers_would_refuse_is_refused_at_once() {
