@@ -26,16 +26,21 @@ def install(site: Site) -> pathlib.Path:
     return home
 
 
+def deploy(server: Server, home: pathlib.Path, settings: str, entry: str) -> None:
+    """Lets a web server's `wiki.php` run one of the entry points of the wiki in `home`."""
+    (server.home / "settings.php").write_text((home / "LocalSettings.php").read_text() + settings)
+    (server.home / "wiki.php").write_text(
+        f"<?php define('MW_CONFIG_FILE', __DIR__ . '/settings.php');"
+        f"putenv('MW_INSTALL_PATH={CODE}'); chdir('{CODE}'); require '{entry}';"
+    )
+
+
 def start(site: Site, home: pathlib.Path, agent: int) -> Server:
     server = site.server("php", agent=agent, script="wiki.php")
     page = blocks("mediawiki")["settings"].replace(
         f"{HOST}:11211", f"{HOST}:{site.agents[agent][1]}"
     )
-    (server.home / "settings.php").write_text((home / "LocalSettings.php").read_text() + page)
-    (server.home / "wiki.php").write_text(
-        f"<?php define('MW_CONFIG_FILE', __DIR__ . '/settings.php');"
-        f"putenv('MW_INSTALL_PATH={CODE}'); chdir('{CODE}'); require 'api.php';"
-    )
+    deploy(server, home, page, "api.php")
     return server
 
 

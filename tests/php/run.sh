@@ -35,7 +35,10 @@ with_modules() {
 
 play() { with_modules "$here/main.py" "$@"; }
 
-bench() { with_modules "$root/benches/applications/php_locks.py" "$@"; }
+bench() {
+    "$root/tests/run" --install mediawiki php-sqlite3
+    with_modules "$root/benches/applications/php_pages.py" "$@"
+}
 
 # Sets OLD_BIN to the last release, which is built unless RAFTCACHED_RELEASES has it.
 find_last_release() {

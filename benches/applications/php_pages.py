@@ -1,4 +1,4 @@
-"""Measures what the locks of the PHP handler cost, beside the handler of the last release.
+"""Measures the PHP handler beside that of the last release, and MediaWiki's object cache.
 
 Run it as root with `tests/php/run.sh bench [PART...]`. The servers of one part take turns, and each
 figure is the median of three rounds, followed by the lowest and the highest.
@@ -10,6 +10,7 @@ import contextlib
 import functools
 import pathlib
 import random
+import re
 import shutil
 import signal
 import sys
@@ -17,6 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 
+import mediawiki
 from browser import Browser
 from cluster import HOST, Process
 from deployment import Deployment
@@ -25,6 +27,8 @@ from shopper import Shopper, same
 from turns import ROUND_COUNT, distant, show, take_turns
 
 PAGE = pathlib.Path(__file__).with_name("page.php")
+WIKI_CACHE = PAGE.with_name("wiki-cache.php")
+WIKI_WARM_UP_COUNT = 20
 TAB_COUNT = 30
 TAB_WORK_US = 10_000
 
@@ -146,11 +150,44 @@ def reload() -> None:
         show(title, take_turns(servers, 1, wait), [1.0] * ROUND_COUNT)
 
 
+def wiki(round_trip_s: float) -> None:
+    """Visitors read an article, with the object cache in the cluster or in one memcached."""
+    with started(functools.partial(Deployment, round_trip_s=round_trip_s)) as site:
+        memcached_port = distant(site, site.memcached(), round_trip_s)
+        servers = {}
+        for name, port in {"raftcached": site.agents[0][1], "memcached": memcached_port}.items():
+            servers[name] = site.server("php", "files", script="wiki.php")
+            settings = f"$wgMemCachedServers = ['{HOST}:{port}']; require 'wiki-cache.php';"
+            shutil.copy(WIKI_CACHE, servers[name].home)
+            mediawiki.deploy(servers[name], mediawiki.install(site), settings, "index.php")
+
+        def read(server: Server) -> tuple[int, float, float]:
+            """Returns the page's commands, and its seconds in the cache and in all."""
+            began = time.monotonic()
+            status, body = Browser().request(server.port, "/?title=Main_Page&action=view")
+            page_s = time.monotonic() - began
+            found = re.search(r"cache (\d+) (\d+);", body)
+            assert status == 200 and found and "has been installed" in body, body[-2000:]
+            # The forwarder does not delay the handshake, which each page needs.
+            handshake_s = round_trip_s if server is servers["memcached"] else 0
+            return int(found[1]), int(found[2]) / 1e6 + handshake_s, page_s + handshake_s
+
+        for server in [*servers.values()] * WIKI_WARM_UP_COUNT:
+            read(server)
+        title = f"MediaWiki at {round_trip_s * 1e3:g} ms RTT"
+        print(title, "sends commands:", {name: read(it)[0] for name, it in servers.items()})
+        medians = take_turns(servers, 50, lambda server: read(server)[1])
+        show(f"{title}: time in the cache, relative to memcached", medians, medians["memcached"])
+        medians = take_turns(servers, 50, lambda server: read(server)[2])
+        show(f"{title}: the whole page, relative to memcached", medians, medians["memcached"])
+
+
 PARTS: dict[str, Callable[[], None]] = {
     "far": functools.partial(pages, 0.02, 15),
     "near": functools.partial(pages, 0.001, 150),
     "parallel": parallel,
     "reload": reload,
+    "wiki": functools.partial(wiki, 0.001),
 }
 
 
