@@ -1,6 +1,5 @@
 """What each of our libraries promises, without a comparison."""
 
-import json
 import re
 import socket
 import subprocess
@@ -12,10 +11,11 @@ from crowd import Crowd
 from shopping import Shopper, same, settle
 from stack import IS_QUICK, PASSWORD, USER, Port, Stack
 from testbed import TIMEOUT_S, launch
-from web import Site
+from web import Server, Site
 
 SHORT_S = 4
 LONG_S = 31 * 86_400
+FIRST_PAGES = ("fill:100", "fill:100,rotate", "rotate,fill:100", "fill:100,login:ann,add:tea")
 
 
 def ask(site: Site, command: str) -> str:
@@ -69,24 +69,27 @@ def an_unreadable_session_is_left_alone(site: Site, stack: Stack) -> None:
     same(ask(site, f"mg {key} v"), f"VA {len(value)}\r\n{value}")
 
 
-def the_nodes_know_the_session(site: Site, stack: Stack) -> None:
-    """They protect it from eviction once its user has come back, and `explain` finds it."""
+def a_session_is_protected_from_its_second_page_on(site: Site, stack: Stack) -> None:
+    """If a first page counted as a return, a crawler's sessions would displace those of users."""
+    server = site.server(stack)
 
-    def run(*words: str) -> str:
-        argv = [site.nodes.binary(), *words, f"{HOST}:{site.nodes.admin_ports[0]}"]
-        return subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False).stdout
+    def is_protected(user: Shopper[Server]) -> bool:
+        admin = f"{HOST}:{site.nodes.admin_ports[0]}"
+        argv = [site.nodes.binary(), "explain", stack.key(user.id), "--admin", admin]
+        said = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False).stdout
+        same(said[:6], "EXISTS")
+        return "its user has come back" in said
 
-    def count_returned() -> int:
-        status = json.loads(run("status", "-o", "json", "--cluster"))
-        return status["sessions"]["returned"]["count"]
-
-    server, before = site.server(stack), count_returned()
-    # A few sessions of earlier tests may expire meanwhile.
-    users = [Shopper(server) for _ in range(20)]
-    for user in users:
+    def come_back(user: Shopper[Server]) -> None:
         user.do()
-    wait_until("the sessions are safe", lambda: count_returned() >= before + 10, TIMEOUT_S)
-    same(run("explain", stack.key(users[0].id), "--admin")[:6], "EXISTS")
+        wait_until("the session is protected", lambda: is_protected(user), TIMEOUT_S)
+
+    visitors = {steps: Shopper(server, steps) for steps in FIRST_PAGES}
+    # Reads are reported in order, so those of the first pages have now been counted.
+    come_back(Shopper(server))
+    same([steps for steps, visitor in visitors.items() if is_protected(visitor)], [])
+    for visitor in visitors.values():
+        come_back(visitor)
 
 
 def a_password_works(site: Site, stack: Stack) -> None:
@@ -174,9 +177,10 @@ def of(stack: Stack) -> list[Callable[[Site, Stack], None]]:
         an_unchanged_page_reads_once_and_writes_nothing,
         a_lost_request_or_reply_is_repeated,
         an_unreadable_session_is_left_alone,
+        a_session_is_protected_from_its_second_page_on,
         a_password_works,
         a_site_switches_and_returns,
     ]
     if set(stack.no_switch) == set(stack.stock):
         promises.remove(a_site_switches_and_returns)
-    return promises + ([] if IS_QUICK else [the_nodes_know_the_session, a_session_has_its_lifetime])
+    return promises + ([] if IS_QUICK else [a_session_has_its_lifetime])

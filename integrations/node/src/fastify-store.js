@@ -54,7 +54,7 @@ class FastifyStore {
     const stored = this.#attach(id, session);
     callbackify(async () => {
       // `regenerate` passes a new object, which has not been read.
-      if (stored.content === undefined) await stored.load();
+      if (stored.content === undefined) await stored.load(false);
       stored.hasEnded ||= !stored.content || (stored.content.generation ?? id) !== generation;
       await this.#save(stored, session).catch((error) => {
         if (session.sessionId !== generation) this.failedRotations.set(error, session);

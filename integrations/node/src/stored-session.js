@@ -63,10 +63,15 @@ class StoredSession {
     this.key = client.settings.prefix + id;
   }
 
-  /** Returns nothing for a miss. An undecodable value counts as one, and its item stays. */
-  load() {
+  /**
+   * Returns nothing for a miss. An undecodable value counts as one, and its item stays.
+   *
+   * Only a page's first read may count as a use. Otherwise, the nodes would protect a crawler's
+   * sessions as if their users had come back.
+   */
+  load(isUse = this.content === undefined) {
     return this.#inTurn("read", async () => {
-      const found = KEY.test(this.key) ? await this.#read() : undefined;
+      const found = KEY.test(this.key) ? await this.#read(isUse) : undefined;
       this.#adopt(found?.item);
       if (found === undefined || this.hasEnded) return undefined;
       this.content = found.item.content;
@@ -134,9 +139,9 @@ class StoredSession {
     return remainingMs < content.lifetimeMs(this.#client.settings.ttlS);
   }
 
-  async #read() {
+  async #read(isUse = false) {
     const sent = performance.now();
-    const reply = await this.#client.run(`mg ${this.key} v c t f`);
+    const reply = await this.#client.run(`mg ${this.key} v c t f${isUse ? "" : " u"}`);
     const data = expect(reply, "VA", "EN") === "VA" ? decode(reply.value) : undefined;
     if (data === undefined) return undefined;
     const ttlS = Number(flag(reply, "t"));

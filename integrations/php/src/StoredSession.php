@@ -13,6 +13,8 @@ namespace Raftcached\Session;
  * 4. A page that another page's rotation has overtaken goes on with what it has read, and stores
  *    nothing under the old ID. It may rotate too if it arrives at the same entries, as the second
  *    request of a double click does. With other entries, it could undo a logout.
+ * 5. Only a page's first load counts as a use, and all other reads have the flag `u`. Otherwise,
+ *    the nodes would protect a crawler's sessions as if their users had come back.
  *
  * @internal
  */
@@ -91,7 +93,7 @@ final class StoredSession
     {
         $this->isExclusive = $locks;
         $this->adoptOldFile($lifetime);
-        $read = "mg $this->key v c t f";
+        $read = "mg $this->key v c t f" . ($this->data === null ? '' : ' u');
         $reply = $locks ? $this->lockAndRead($read) : $this->pipeline->run($read)[0];
         if ($reply->expect('VA', 'EN') === 'EN') {
             $this->noteMiss();
@@ -112,7 +114,7 @@ final class StoredSession
     /** Lets `load` notice that the session has ended while the page waited for another lock. */
     public function watch(): void
     {
-        $this->noteGlimpse($this->pipeline->run("mg $this->key v f")[0]);
+        $this->noteGlimpse($this->pipeline->run("mg $this->key v f u")[0]);
     }
 
     /**
@@ -175,7 +177,7 @@ final class StoredSession
     public function revalidate(): void
     {
         if ($this->exists()) {
-            $reply = $this->pipeline->run("mg $this->key s")[0];
+            $reply = $this->pipeline->run("mg $this->key s u")[0];
             $this->hasEnded = $reply->expect('HD', 'EN') === 'EN';
             $this->wasEmptied = !$this->hasEnded && $reply->flag('s') === '0' && $this->data !== '';
         }
@@ -280,7 +282,7 @@ final class StoredSession
 
     private function reread(): ?string
     {
-        $reply = $this->pipeline->run("mg $this->key v c f")[0];
+        $reply = $this->pipeline->run("mg $this->key v c f u")[0];
         if ($reply->expect('VA', 'EN') === 'EN') {
             return null;
         }
@@ -312,7 +314,7 @@ final class StoredSession
     private function runAndUnlock(string ...$writes): array
     {
         // The lock may be on another shard, and only a read orders the writes of different shards.
-        $barrier = $this->lock->isAcquired() ? ["mg $this->key c"] : [];
+        $barrier = $this->lock->isAcquired() ? ["mg $this->key c u"] : [];
         return $this->lock->releaseAfter($writes, ...$barrier);
     }
 

@@ -16,7 +16,7 @@ final class StoredSessionTest extends TestCase
     private const HELD = self::LOCK . 'HD c1 L; VA 3 c7 t7260 f0|old';
     private const REFUSED = self::LOCK . 'NS; VA 5 c6 t7260 f0|stale';
     private const READ = 'mg a v c t f => VA 3 c7 t7260 f0|old';
-    private const SAVE = 'cas a 0 7260 3 7|new; mg a c; md lock.a C1 => ';
+    private const SAVE = 'cas a 0 7260 3 7|new; mg a c u; md lock.a C1 => ';
     private const DIGEST_OF_B = '3e23e8160039594a33894f6564e1b134';
 
     private Transcript $transcript;
@@ -29,7 +29,7 @@ final class StoredSessionTest extends TestCase
 
     public function testTheReadBesideARefusedLockIsDiscarded(): void
     {
-        $polls = ['mg lock.a v c => VA 1 c1|1', 'mg a v f => VA 1 f0|x', 'mg lock.a v c => EN'];
+        $polls = ['mg lock.a v c => VA 1 c1|1', 'mg a v f u => VA 1 f0|x', 'mg lock.a v c => EN'];
         self::assertSame('old', $this->load(self::REFUSED, ...$polls, ...[self::HELD])->data());
     }
 
@@ -41,7 +41,7 @@ final class StoredSessionTest extends TestCase
 
     public function testTheReleaseOfAHeldLockIsNotAwaited(): void
     {
-        $save = 'cas a 0 7260 3 7|new & mg a c; md lock.a C1 => STORED';
+        $save = 'cas a 0 7260 3 7|new & mg a c u; md lock.a C1 => STORED';
         self::save($this->load(self::HELD, $save));
         self::save($this->load(self::HELD, '& md lock.a C1 => '), 'old');
     }
@@ -87,11 +87,23 @@ final class StoredSessionTest extends TestCase
 
     public function testEqualBytesAreASuccessOnlyAfterALostReply(): void
     {
-        $reread = 'mg a v c f => VA 3 c8 f0|new';
+        $reread = 'mg a v c f u => VA 3 c8 f0|new';
         self::save($this->load(self::LOCKED, self::SAVE . 'EXISTS again; HD c8; NF', $reread));
         $session = $this->load(self::LOCKED, self::SAVE . 'EXISTS; HD c8; NF', $reread);
         $this->expectExceptionMessage('lost its lock');
         self::save($session);
+    }
+
+    public function testReopeningANewSessionIsNoUse(): void
+    {
+        $session = $this->load(
+            'mg a v c t f => EN',
+            'add a 0 7260 3|new => STORED',
+            'mg a v c t f u => VA 3 c7 t7260 f0|new'
+        );
+        self::save($session);
+        $session->load(new Lifetime(7200), false);
+        self::assertSame('new', $session->data());
     }
 
     public function testASecondSaveReadsAgainAndKeepsALargeCasUnique(): void
@@ -99,7 +111,7 @@ final class StoredSessionTest extends TestCase
         $session = $this->load(
             'mg a v c t f => EN',
             'add a 0 7260 3|new => STORED',
-            'mg a v c f => VA 3 c18446744073709551615 f0|new',
+            'mg a v c f u => VA 3 c18446744073709551615 f0|new',
             'cas a 0 7260 5 18446744073709551615|newer => STORED'
         );
         self::save($session);
@@ -116,7 +128,7 @@ final class StoredSessionTest extends TestCase
         $session = $this->load(
             self::REFUSED,
             'mg lock.a v c => VA 1 c1|1',
-            "mg a v f => VA 5 f0|$seen",
+            "mg a v f u => VA 5 f0|$seen",
             'mg lock.a v c => EN',
             self::LOCK . 'HD c1; EN',
             "mg raftcached:moved:# v => VA 98|$digest $digest $digest"
@@ -129,7 +141,7 @@ final class StoredSessionTest extends TestCase
         $old = $this->load(
             self::READ,
             'add b 0 7260 3|new => STORED',
-            'mg a s => HD s3',
+            'mg a s u => HD s3',
             'add raftcached:alive:# 0 60 0|; add raftcached:moved:# 0 60 98|# # #; md a'
             . ' => STORED; STORED; NF',
             // The only marker is this page's own.

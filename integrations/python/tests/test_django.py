@@ -95,7 +95,7 @@ def test_saving_every_request_writes_nothing(sid: str, proxy: TextProxy) -> None
     proxy.take()
     with override_settings(SESSION_SAVE_EVERY_REQUEST=True):
         assert page(sid) == (200, b"ann", True)
-    assert proxy.take().commands == [f"mg {PREFIX}{sid} v c t f", f"mg {PREFIX}{sid}"]
+    assert proxy.take().commands == [f"mg {PREFIX}{sid} v c t f", f"mg {PREFIX}{sid} u"]
 
 
 def test_no_cookie_is_sent_for_an_ended_session(sid: str) -> None:

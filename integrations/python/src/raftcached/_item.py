@@ -10,7 +10,11 @@ from ._lifetime import Lifetime
 
 
 class Item:
-    """One request's view of an item. Only the store's "not found" counts as a miss."""
+    """One request's view of an item. Only the store's "not found" counts as a miss.
+
+    Only the first read counts as a use, and the others have the flag `u`. Otherwise, the nodes
+    would protect a crawler's sessions as if their users had come back.
+    """
 
     def __init__(self, client: Client, key: str, flags: int) -> None:
         self.key = key
@@ -27,7 +31,8 @@ class Item:
         return self._expiry - time.monotonic()
 
     def read(self) -> bytes | None:
-        (reply,) = self._client.run(f"mg {self.key} v c t f".encode())
+        again = "" if self.value is None else " u"
+        (reply,) = self._client.run(f"mg {self.key} v c t f{again}".encode())
         if reply.expect("VA", "EN") == "EN":
             self.value = self.cas_unique = None
             return None
@@ -38,7 +43,7 @@ class Item:
         return self.value
 
     def exists(self) -> bool:
-        return self._client.run(f"mg {self.key}".encode())[0].expect("HD", "EN") == "HD"
+        return self._client.run(f"mg {self.key} u".encode())[0].expect("HD", "EN") == "HD"
 
     def touch(self, lifetime: Lifetime) -> bool:
         """Sets the TTL, and returns whether the item exists."""
