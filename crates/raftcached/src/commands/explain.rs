@@ -92,7 +92,10 @@ fn text(it: &Explanation) -> String {
         let how = match (is_returned, &it.reserve) {
             (true, _) => "for two hours after each use, because its user has come back",
             (false, Some(_)) => "only by its reserve",
-            (false, None) => "no: it has not been used like a session within two hours",
+            (false, None) => {
+                "no: it has not been used like a session within two hours, or newer sessions have \
+                 filled half of the memory"
+            }
         };
         add("Protected", how);
     }
