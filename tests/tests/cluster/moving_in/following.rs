@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::{
-    Cluster, Fleet, Process, Said, TextClient, alone, binary, free_port, lacks, wait_for,
+    Cluster, Fleet, Process, Said, StockMemcached, TextClient, alone, binary, free_port, lacks,
+    wait_for,
 };
 use nix::sys::signal::Signal;
 
@@ -101,6 +102,25 @@ fn a_full_memcached_evicts_and_restarts() -> Result<()> {
     import.end()?.check(0, "2 copies are doubtful")?;
     let found = values(&node, "s:changes s:stays s:revoked page:199")?;
     ensure!(found == "2 1 - -" && node.client(0)?.get("s:evicted")?.is_some(), "{found}");
+    node.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_logout_that_cannot_be_passed_on_is_reported() -> Result<()> {
+    if lacks("memcached") {
+        return Ok(());
+    }
+    let _alone = alone();
+    let (node, memcached) = (Cluster::start(1)?, StockMemcached::start(1)?);
+    let mut old = TextClient::connect(memcached.port())?;
+    old.set("s:both", 0, 0, b"1")?;
+    let import = Follower::start(memcached.port(), &node, "")?;
+    node.client(0)?.set("s:both", 0, 0, b"2")?;
+    ensure!(old.delete("s:both")?, "it was there");
+    import.wait_says("a user who alternates between old and switched servers cannot log out")?;
+    import.end()?.check(0, "in total")?;
+    ensure!(values(&node, "s:both")? == "2", "the import has removed a client's write");
     node.finish()
 }
 

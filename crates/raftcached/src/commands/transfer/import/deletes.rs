@@ -122,7 +122,12 @@ impl Copies {
             let state = match (there, evidence.doubt(key, record)) {
                 (None, _) if record.state == State::LoggedOut => State::LoggedOut,
                 (None, _) => State::Deleted,
-                (Some(there), _) if !record.is_unused(&there) => State::Foreign,
+                (Some(there), doubt) if !record.is_unused(&there) => {
+                    if doubt.is_none() {
+                        *doubts.entry(USED_ON_BOTH_SIDES).or_default() += 1;
+                    }
+                    State::Foreign
+                }
                 (Some(there), None) if there.cas != 0 => {
                     deletes.push((&key[..], Some(there.cas)));
                     State::LoggedOut
@@ -162,6 +167,9 @@ impl Record {
         self.copy == Some(there.cas) && !self.is_moved(there)
     }
 }
+
+const USED_ON_BOTH_SIDES: &str = "clients of the cluster have used them: a user who alternates \
+                                  between old and switched servers cannot log out";
 
 #[cfg(test)]
 mod tests {
