@@ -78,13 +78,10 @@ pub(crate) fn expect_same(exporter: &Scrape, own: &Scrape) -> Result<()> {
         ensure!(differs != (theirs == kind), "{series}: {kind:?}, for the exporter {theirs:?}");
     }
     let mut known = own.series().filter(|series| series.starts_with("memcached_"));
-    let invented = known.find(|series| !NEWER.contains(series) && exporter.value(series).is_err());
+    let invented = known.find(|series| exporter.value(series).is_err());
     ensure!(invented.is_none(), "the exporter does not have {invented:?}");
     Ok(())
 }
-
-/// Series of exporter 0.15 that the pinned version lacks.
-const NEWER: [&str; 1] = ["memcached_direct_reclaims_total"];
 
 /// Series that change between two scrapes, with time or through the exporter's own connection.
 const MOVING: [&str; 7] = [

@@ -8,7 +8,7 @@
 //!
 //! # Source
 //!
-//! `pkg/exporter/exporter.go` of prometheus/memcached_exporter 0.14.4, and one name of 0.15.
+//! `pkg/exporter/exporter.go` of prometheus/memcached_exporter 0.18.0.
 
 use std::fmt;
 
@@ -120,6 +120,8 @@ fn commands(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
             sample("flush", "hit", totals.cmd_flush),
         ],
     )?;
+    families.counter("memcached_get_expired", "Gets of an expired item.", totals.get_expired)?;
+    families.counter("memcached_get_flushed", "Gets of a flushed item.", totals.get_flushed)?;
     families.counter(
         "memcached_item_too_large",
         "Stores refused for their size.",
@@ -150,8 +152,9 @@ fn items(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
         engine.reclaimed,
     )?;
     for name in ABSENT {
-        families.counter(name, "Always 0: raftcached has no equivalent.", 0_u64)?;
+        families.counter(name, NO_EQUIVALENT, 0_u64)?;
     }
+    families.gauge("memcached_slab_reassign_running", NO_EQUIVALENT, 0_u64)?;
     for (name, value) in &metrics.lru_settings {
         families.gauge(name, "As configured; has no effect.", *value)?;
     }
@@ -270,14 +273,20 @@ const LRU_SETTINGS: [(&str, &str); 8] = [
 
 const ONLY_CLASS: &str = "1";
 
-const ABSENT: [&str; 7] = [
+const NO_EQUIVALENT: &str = "Always 0: raftcached has no equivalent.";
+
+const ABSENT: [&str; 11] = [
     "memcached_direct_reclaims",
+    "memcached_items_evicted_active",
+    "memcached_items_evicted_unfetched",
+    "memcached_items_expired_unfetched",
     "memcached_lru_crawler_items_checked",
     "memcached_lru_crawler_moves_to_cold",
     "memcached_lru_crawler_moves_to_warm",
     "memcached_lru_crawler_moves_within_lru",
     "memcached_lru_crawler_reclaimed",
     "memcached_lru_crawler_starts",
+    "memcached_slabs_moved",
 ];
 
 const NO_QUEUES: &str = "Always 0: raftcached has no LRU queues.";

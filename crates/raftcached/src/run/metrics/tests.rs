@@ -51,6 +51,8 @@ pub(super) fn leader() -> Metrics {
                 incr_misses: 17,
                 store_no_memory: 18,
                 store_too_large: 19,
+                get_expired: 24,
+                get_flushed: 25,
                 touch_hits: 5,
                 touch_misses: 6,
                 unavailable: 8,
