@@ -113,9 +113,9 @@ fn a_logout_that_cannot_be_passed_on_is_reported() -> Result<()> {
     }
     let _alone = alone();
     let (node, memcached) = (Cluster::start(1)?, StockMemcached::start(1)?);
-    let mut old = TextClient::connect(memcached.port())?;
+    let mut old = TextClient::connect(memcached.client_port(0))?;
     old.set("s:both", 0, 0, b"1")?;
-    let import = Follower::start(memcached.port(), &node, "")?;
+    let import = Follower::start(memcached.client_port(0), &node, "")?;
     node.client(0)?.set("s:both", 0, 0, b"2")?;
     ensure!(old.delete("s:both")?, "it was there");
     import.wait_says("a user who alternates between old and switched servers cannot log out")?;
