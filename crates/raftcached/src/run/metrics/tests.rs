@@ -184,7 +184,7 @@ fn a_node_that_does_not_take_clients_is_not_up() {
 fn an_empty_node_has_no_class() {
     let engine = EngineStats { items: 0, ..leader().engine };
     let text = Metrics { engine, ..leader() }.text().unwrap();
-    assert!(!text.contains("memcached_slab"), "{text}");
+    assert!(!text.contains("slab=\""), "{text}");
 }
 
 #[test]
