@@ -2,7 +2,8 @@
 //!
 //! The nodes remember for a while how items have ended. An item that an application has deleted
 //! stays deleted, unless it was part of a mass loss: most sessions of the backup, ended within one
-//! minute and without a pause of a second. At worst, that undoes the logouts of that minute.
+//! minute and without a pause of a second. A logout among them cannot be told from the loss, so the
+//! report names that time. At worst, it extends a minute to each side of the loss.
 
 use std::collections::BTreeSet;
 
@@ -20,6 +21,8 @@ pub(super) struct Logouts {
     lacks_history: bool,
     /// The items that were deleted in a mass loss, and so are restored.
     mass_loss: usize,
+    /// When the first and the last of them ended.
+    mass_loss_span: Option<(UnixMillis, UnixMillis)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,22 +67,29 @@ impl Logouts {
         let bursts = bursts.filter(|burst| MASS_MIN <= burst.len());
         let spans: Vec<_> = bursts.filter_map(|it| Some(*it.first()?..=*it.last()?)).collect();
         let is_lost = |it: &mut Skipped| spans.iter().any(|span| span.contains(&it.ended_at.0));
-        let lost: BTreeSet<_> = self.skipped.extract_if(.., is_lost).map(|it| it.place).collect();
+        let lost: Vec<_> = self.skipped.extract_if(.., is_lost).collect();
         self.mass_loss = lost.len();
-        lost
+        self.mass_loss_span = lost.first().zip(lost.last()).map(|(a, z)| (a.ended_at, z.ended_at));
+        lost.iter().map(|it| it.place).collect()
     }
 
     /// The lines of the report about deleted items.
     pub(super) fn count_lines(&self) -> Vec<String> {
         let (skipped, lost) = (self.skipped.len(), self.mass_loss);
         let sessions = self.skipped.iter().filter(|it| it.is_session).count();
-        let of_loss = format!("{lost} items had been deleted all at once, which counts as a loss");
+        let of_loss = self.mass_loss_span.map(|(first, last)| {
+            let seconds = (last.0 - first.0) / 1000 + 1;
+            format!(
+                "{lost} items had been deleted all at once, which counts as a loss; warning: \
+                 logouts in the {seconds} s from {} are among them, and are undone",
+                text(first)
+            )
+        });
         let of_logouts = format!(
             "{skipped} items stay deleted, because applications have ended them, as by a logout; \
              {sessions} look like sessions; --all restores them too"
         );
-        let lines = [(lost, of_loss), (skipped, of_logouts)].into_iter();
-        lines.filter(|(count, _)| *count != 0).map(|(_, line)| line).collect()
+        of_loss.into_iter().chain((skipped != 0).then_some(of_logouts)).collect()
     }
 
     /// Says which logouts may be undone, if any item was restored by its history. The backup is not
@@ -91,7 +101,6 @@ impl Logouts {
             return Some(line.to_owned());
         }
         let since = self.known_since?;
-        let text = |at: UnixMillis| moment(at.0, (now() * 1000).max(at.0));
         Some(if written_at < since {
             format!(
                 "warning: the backup is from {}, but the nodes know the logouts only since {}: \
@@ -100,12 +109,17 @@ impl Logouts {
                 text(since)
             )
         } else {
-            let since = text(since);
+            let (since, none) =
+                (text(since), if self.mass_loss == 0 { "none" } else { "no other" });
             format!(
-                "the nodes know the logouts since {since}: none is undone if the backup is newer"
+                "the nodes know the logouts since {since}: {none} is undone if the backup is newer"
             )
         })
     }
+}
+
+fn text(at: UnixMillis) -> String {
+    moment(at.0, (now() * 1000).max(at.0))
 }
 
 const WINDOW_MS: u64 = 60_000;
@@ -134,5 +148,20 @@ mod tests {
         assert_eq!(restored(at_once(100), 200), 0);
         assert_eq!(restored((0..200).map(|it| it * 10), 200), 0);
         assert_eq!(restored(at_once(150).chain([1, 990, 998, 1002, 1100]), 200), 150);
+    }
+
+    #[test]
+    fn the_report_admits_the_logouts_within_a_mass_loss() {
+        let mut logouts = Logouts::default();
+        for place in 0..100 {
+            let at = Some(UnixMillis(60_000 + place * 25));
+            logouts.skips(place, true, Ending { at, ..Ending::default() });
+        }
+        logouts.skips(100, true, Ending { known_since: Some(UnixMillis(0)), ..Ending::default() });
+        assert_eq!(logouts.take_mass_loss(101).len(), 100);
+        let counts = logouts.count_lines().join("\n");
+        assert!(counts.contains("logouts in the 3 s from 1970-01-01 00:01:00 UTC"), "{counts}");
+        let history = logouts.history_line(UnixMillis(1)).unwrap();
+        assert!(history.contains(": no other is undone"), "{history}");
     }
 }
