@@ -159,7 +159,7 @@ fn session_table(page: &mut Page, it: &SessionStatus) {
     page.say(&format!("  counted by {} for {age}, since {}", it.node, it.since_event));
     if it.is_since_formation {
         let when = moment(it.since_ms, it.now_ms);
-        page.say(&format!("  started empty {when}: any earlier sessions were lost"));
+        page.say(&format!("  started empty {when}: a loss, unless the cluster is new"));
     }
     for (name, at_ms) in [("flush", it.last_flush_ms), ("eviction", it.last_eviction_ms)] {
         let when = at_ms.map_or("none in that time".to_owned(), |at_ms| moment(at_ms, it.now_ms));
