@@ -10,7 +10,7 @@ use engine::{
 };
 use replication::{Agent, Client, Fetched, Prefetched, RoutedProposal};
 
-use crate::moving::{ConnectionMigration, Migration};
+use crate::moving::{Admission, ConnectionMigration, Migration};
 use crate::own_copy::{CopyReader, OwnCopy};
 
 /// The backend of an agent. Each connection has its own handle, which holds the items that were
@@ -104,10 +104,10 @@ impl Backend for AgentBackend {
             // On a node, the limit is that of its own shard.
             return Client::clone(&node).propose(command, since);
         }
-        match self.mover.as_ref().map(|mover| mover.is_settled(command)) {
-            None | Some(Ok(true)) => self.agent.propose(command, since),
-            Some(Ok(false)) => Err(Full),
-            Some(Err(error)) => Ok(RoutedProposal::refused(error)),
+        match self.mover.as_ref().map(|mover| mover.admit(command)) {
+            None | Some(Admission::Passes) => self.agent.propose(command, since),
+            Some(Admission::Waits) => Err(Full),
+            Some(Admission::Ends(answer)) => Ok(RoutedProposal::answered(answer)),
         }
     }
 

@@ -11,6 +11,9 @@
 //!    many servers had a copy, or at which step an agent was killed.
 //! 2. One agent at a time copies an item, under a lock in the cluster. Otherwise its add could
 //!    arrive after another agent has moved and deleted the item.
+//!
+//! A client's `add` moves nothing, and is refused while an old server has the key. The item may be
+//! the lock of a page that still uses that server, and only there can the page release it.
 
 use std::collections::HashSet;
 use std::collections::hash_map::RandomState;
@@ -44,11 +47,19 @@ pub(crate) struct ConnectionMigration {
 enum PendingWrite {
     #[default]
     Nothing,
-    Asked(Box<[u8]>),
-    Settled {
-        key: Box<[u8]>,
-        result: Result<(), Unavailable>,
-    },
+    Asked(Box<[u8]>, Purpose),
+    Settled(Box<[u8]>, Purpose, Admission),
+}
+
+/// What becomes of a write.
+#[derive(Debug)]
+pub(crate) enum Admission {
+    /// It goes to the cluster.
+    Passes,
+    /// It waits for [`ConnectionMigration::settle`], because its item may still have to be moved.
+    Waits,
+    /// It has this answer, and changes nothing.
+    Ends(Result<Outcome, Unavailable>),
 }
 
 /// The old servers, which together hold the items that have not been moved yet.
@@ -72,6 +83,7 @@ struct Warning(Mutex<Option<Instant>>);
 enum Purpose {
     Read,
     Write,
+    Add,
 }
 
 impl ConnectionMigration {
@@ -88,30 +100,26 @@ impl ConnectionMigration {
         self.old.moved.load(Ordering::Relaxed)
     }
 
-    /// Whether the write may go to the cluster. If not, it waits for
-    /// [`ConnectionMigration::settle`], because its item may still have to be moved.
-    ///
-    /// # Errors
-    ///
-    /// If the cluster or an old server has not answered.
-    pub(crate) fn is_settled(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
+    pub(crate) fn admit(&self, command: &Command<'_>) -> Admission {
         if let Command::FlushAll { .. } | Command::FlushDatabase(_) = command {
             self.warn_of_unmoved("a flush");
         }
         let key = command.key();
         // An application that still uses the old servers may have stored the key there again.
         let deletes = matches!(command, Command::Delete(_));
+        let adds = matches!(command, Command::Store(Store { mode: StoreMode::Add, cas: None, .. }));
+        let purpose = if adds { Purpose::Add } else { Purpose::Write };
         let mut next = self.next.lock();
-        if let PendingWrite::Settled { key: settled, result } = std::mem::take(&mut *next)
-            && *settled == *key
+        if let PendingWrite::Settled(settled, asked_for, admission) = std::mem::take(&mut *next)
+            && (&*settled, asked_for) == (key, purpose)
         {
-            return result.map(|()| true);
+            return admission;
         }
-        let may_pass = key.is_empty() || !deletes && self.old.is_settled(key);
-        if !may_pass {
-            *next = PendingWrite::Asked(key.into());
+        if key.is_empty() || !deletes && self.old.is_settled(key) {
+            return Admission::Passes;
         }
-        Ok(may_pass)
+        *next = PendingWrite::Asked(key.into(), purpose);
+        Admission::Waits
     }
 
     /// Warns that a request about all keys, called `what`, concerns only the cluster.
@@ -123,16 +131,21 @@ impl ConnectionMigration {
     }
 
     pub(crate) fn has_waiting_write(&self) -> bool {
-        matches!(*self.next.lock(), PendingWrite::Asked(_))
+        matches!(*self.next.lock(), PendingWrite::Asked(..))
     }
 
     /// Moves the item of the waiting write, if a write waits.
     pub(crate) async fn settle(&self, agent: &Agent) -> Result<(), Unavailable> {
         let asked = std::mem::take(&mut *self.next.lock());
-        let PendingWrite::Asked(key) = asked else { return Ok(()) };
-        let result = self.old.move_in(agent, &key, Purpose::Write).await;
-        *self.next.lock() = PendingWrite::Settled { key, result };
-        result
+        let PendingWrite::Asked(key, purpose) = asked else { return Ok(()) };
+        let stays = self.old.move_in(agent, &key, purpose).await;
+        let admission = match stays {
+            Ok(false) => Admission::Passes,
+            Ok(true) => Admission::Ends(Ok(Outcome::NotStored)),
+            Err(error) => Admission::Ends(Err(error)),
+        };
+        *self.next.lock() = PendingWrite::Settled(key, purpose, admission);
+        stays.map(drop)
     }
 
     pub(crate) fn forget(&self) {
@@ -151,7 +164,7 @@ impl ConnectionMigration {
         *known = match self.old.move_in(agent, key, Purpose::Read).await {
             // Read again even if no old server had the item, because another agent may have moved
             // it since the first read.
-            Ok(()) => look(agent, key, true).await,
+            Ok(_) => look(agent, key, true).await,
             Err(error) => Lookup::Unknown(error),
         };
     }
@@ -175,14 +188,14 @@ impl Migration {
         self.settled.lock().contains(&self.hasher.hash_one(key))
     }
 
-    /// Moves the item under `key`, if an old server has it. Goes on after a timeout, so that the
-    /// lock is released.
+    /// Moves the item under `key`, if an old server has it, and returns whether it stays there.
+    /// Goes on after a timeout, so that the lock is released.
     async fn move_in(
         self: &Arc<Self>,
         agent: &Agent,
         key: &[u8],
         purpose: Purpose,
-    ) -> Result<(), Unavailable> {
+    ) -> Result<bool, Unavailable> {
         let (this, agent, key) = (Arc::clone(self), agent.clone(), Box::<[u8]>::from(key));
         let moving = tokio::spawn(async move { this.move_now(&agent, &key, purpose).await });
         timeout(WAIT_MAX, moving)
@@ -197,18 +210,21 @@ impl Migration {
         agent: &Agent,
         key: &[u8],
         purpose: Purpose,
-    ) -> Result<(), Unavailable> {
+    ) -> Result<bool, Unavailable> {
         if self.ask_all(Request::Look, key).await?.is_some() {
+            if purpose == Purpose::Add {
+                return Ok(true);
+            }
             // An item that cannot move stays until a client replaces or deletes it.
             if !self.copy_once(agent, key).await? && purpose == Purpose::Read {
-                return Ok(());
+                return Ok(true);
             }
             self.ask_all(Request::Delete, key).await?;
         } else if purpose == Purpose::Read {
-            return Ok(());
+            return Ok(false);
         }
         self.note_settled(key);
-        Ok(())
+        Ok(false)
     }
 
     /// Copies the item under the lock, unless the cluster has one. False if it is too large.

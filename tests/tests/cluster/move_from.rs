@@ -121,6 +121,29 @@ fn each_command_finds_what_is_in_the_old_server() -> Result<()> {
     cluster.finish()
 }
 
+/// Method: a page on an old application server has the lock when the user's next request arrives at
+/// a switched one.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_lock_on_the_old_server_holds_until_its_page_releases_it() -> Result<()> {
+    if lacks("memcached") {
+        return Ok(());
+    }
+    let _alone = alone();
+    let (stock, cluster) = (StockMemcached::start(1)?, Cluster::start(3)?);
+    let agent = start(&cluster, &stock)?;
+    let mut old = TextClient::connect(stock.client_port(0))?;
+    let mut new = TextClient::connect(agent.port())?;
+    ensure!(old.add("lock", 0, 100, b"1")? == Store::Stored);
+    ensure!(new.add("lock", 0, 100, b"1")? == Store::NotStored, "two pages have the lock");
+    ensure!(new.ask("ms lock 1 ME\r\n1")? == "NS", "two pages have the lock");
+    old.set("session", 0, 100, b"saved")?;
+    ensure!(old.delete("lock")?, "the lock has moved away from its page");
+    ensure!(new.add("lock", 0, 100, b"1")? == Store::Stored, "the lock outlasts its page");
+    ensure!(new.get("session")?.is_some_and(|item| item.value == b"saved"), "the save is lost");
+    cluster.finish()
+}
+
 /// Method: eight clients ask for 200 keys at a time, of a memcached that allows 64 connections.
 #[test]
 #[ignore = "run by tests/run"]

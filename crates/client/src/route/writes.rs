@@ -369,9 +369,9 @@ fn key_of(command: &Command<'_>) -> Option<u64> {
 }
 
 impl RoutedProposal {
-    /// An already failed proposal, for a command that was not queued.
-    pub fn refused(why: Unavailable) -> Self {
-        Self::direct(Proposal::refused(why))
+    /// An already answered proposal, for a command that was not queued.
+    pub fn answered(answer: Result<Outcome, Unavailable>) -> Self {
+        Self::in_steps(std::future::ready(answer).boxed())
     }
 
     /// A command that takes several log entries, and keeps no order with other commands.
