@@ -173,14 +173,15 @@ class Reader:
         self.type("kubectl rollout undo")
         self.expect(agent_image=NEW)
 
-    def flush(self) -> None:
+    def lose_all_items(self) -> None:
+        shell("kubectl exec raftcached-0 -- raftcached delete --all --end-sessions")
         with socket.create_connection(endpoints("raftcached")[0], WAIT_S) as node:
-            node.sendall(b"flush_all\r\nget page:0\r\nquit\r\n")
-            assert node.makefile().read() == "OK\nEND\n"
+            node.sendall(b"get page:0\r\nquit\r\n")
+            assert node.makefile().read() == "END\n"
 
     def back_up_and_restore(self) -> None:
         self.type("kubectl exec raftcached-0 -- raftcached backup")
-        self.flush()
+        self.lose_all_items()
         self.type("kubectl exec -i raftcached-0")
         self.expect(agent_image=NEW)
 
@@ -200,7 +201,7 @@ class Reader:
         self.type("helm upgrade")
         shell("kubectl create job nightly --from=cronjob/raftcached-backup")
         shell(f"kubectl wait job --all --for=condition=complete --timeout={WAIT_S}s")
-        self.flush()
+        self.lose_all_items()
         suspended = "kubectl get cronjob raftcached-backup --output jsonpath={.spec.suspend}"
         reader = "kubectl exec raftcached-backup-reader"
         file = self.type("helm upgrade", reader).split()[-1]

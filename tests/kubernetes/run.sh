@@ -36,8 +36,8 @@ if [ "$*" = page ] || [ "$*" = quorum ] || [ "${1-}" = production ]; then
             kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd openssl \
             prometheus || exit 1
     fi
-    [ -d "$tools/python/websockets" ] ||
-        python3 -m pip install -qq --target "$tools/python" websockets==17.4 || exit 1
+    [ -d "$tools/python/yaml" ] ||
+        python3 -m pip install -qq --target "$tools/python" websockets==17.4 PyYAML==6.0.5 || exit 1
     # The environment is empty, so that no variable points kubectl or helm to another cluster.
     environment=(-i "PATH=$tools/bin:$PATH" "RAFTCACHED_BIN=$RAFTCACHED_BIN"
         "PYTHONPATH=$tools/python:tests/shared:tests/machines:tests/stores")
