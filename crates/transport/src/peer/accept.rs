@@ -344,7 +344,8 @@ async fn handshake(
     let mut stream = match tls {
         None => PeerStream::plain(stream),
         Some(tls) => {
-            PeerStream::admitted(TlsAcceptor::from(tls.server()).accept(stream).await?, tls)
+            let judge = tls.judge();
+            PeerStream::admitted(TlsAcceptor::from(tls.server()).accept(stream).await?, tls, judge)
         }
     };
     stream.peek().await?;

@@ -69,9 +69,10 @@ impl Dial {
             )))));
         };
         let nobody = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
+        let judge = tls.judge();
         let connected = TlsConnector::from(tls.client()).connect(nobody, stream).await;
         let stream = connected.inspect_err(|error| self.log_failure(error))?;
-        let stream = PeerStream::admitted(stream, tls);
+        let stream = PeerStream::admitted(stream, tls, judge);
         if let (Some(wanted), Caller::Certified(found)) = (&self.name, stream.caller())
             && found != *wanted
         {

@@ -15,7 +15,7 @@ use tonic::transport::server::Connected;
 
 use crate::env::throttle::{Throttle, Throttled};
 use crate::env::world::{Duplex, Wire};
-use crate::peer::tls::{Admission, PeerTls, agent_name, node_name};
+use crate::peer::tls::{Admission, Judge, PeerTls, agent_name, node_name};
 
 /// A connection to or from a peer.
 pub struct PeerStream {
@@ -117,9 +117,14 @@ impl PeerStream {
     }
 
     /// As [`PeerStream::tls`]. Reads fail once `tls` no longer trusts the peer.
-    pub(crate) fn admitted(stream: impl Into<TlsStream<Wire>>, tls: &PeerTls) -> Self {
+    pub(crate) fn admitted(
+        stream: impl Into<TlsStream<Wire>>,
+        tls: &PeerTls,
+        judge: Judge,
+    ) -> Self {
         let stream = stream.into();
-        let admission = tls.open.add(stream.get_ref().1.peer_certificates().unwrap_or_default());
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let admission = tls.open.add(chain, judge);
         Self { admission: Some(admission), ..Self::tls(stream) }
     }
 

@@ -41,7 +41,7 @@ pub use authority::{Authority, IssueError, Issued, Owner};
 pub(crate) use certificate::{agent_name, node_name};
 pub use certificate::{agent_uri, reason};
 pub use files::{BadFile, PeerTlsFiles, SecretText, TlsError, TlsFile};
-pub(crate) use open::Admission;
+pub(crate) use open::{Admission, Judge};
 pub use reload::{poll_files, reload_on_change};
 pub use secret::Secrets;
 pub use trust::expiry;
@@ -99,6 +99,11 @@ impl PeerTls {
     /// The secrets or CAs that new connections use and trust.
     pub fn trust(&self) -> pb::Trust {
         self.current.lock().trust.clone()
+    }
+
+    /// Must be called before [`PeerTls::server`] or [`PeerTls::client`], for the same handshake.
+    pub(crate) fn judge(&self) -> Judge {
+        Judge(Arc::downgrade(&self.current.lock().verifier))
     }
 
     /// The configuration for new incoming connections.

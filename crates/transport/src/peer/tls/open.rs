@@ -16,13 +16,17 @@ use super::verifier::NodeVerifier;
 #[derive(Debug, Default)]
 pub(crate) struct OpenConnections(Mutex<Vec<Weak<Admission>>>);
 
+/// A verifier that was in use before a handshake began. If it is still in use later, it has judged
+/// that handshake, and a fleet that reconnects is spared a second signature check.
+pub(crate) struct Judge(pub(super) Weak<NodeVerifier>);
+
 /// The right of one connection to stay open.
 #[derive(Debug)]
 pub(crate) struct Admission {
     chain: Vec<CertificateDer<'static>>,
     /// The certificate is judged as of this time, so that its expiry closes no connection.
     connected_at: UnixTime,
-    /// The verifier that has last accepted the certificate after the handshake.
+    /// The verifier that has last accepted the certificate.
     accepted_by: Mutex<Weak<NodeVerifier>>,
     is_withdrawn: AtomicBool,
     reader: AtomicWaker,
@@ -30,11 +34,11 @@ pub(crate) struct Admission {
 
 impl OpenConnections {
     /// Notes a handshake that has just ended.
-    pub(crate) fn add(&self, chain: &[CertificateDer<'static>]) -> Arc<Admission> {
+    pub(crate) fn add(&self, chain: &[CertificateDer<'static>], judge: Judge) -> Arc<Admission> {
         let admission = Arc::new(Admission {
             chain: chain.to_vec(),
             connected_at: UnixTime::now(),
-            accepted_by: Mutex::default(),
+            accepted_by: Mutex::new(judge.0),
             is_withdrawn: AtomicBool::new(false),
             reader: AtomicWaker::new(),
         });

@@ -1,6 +1,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
+use std::task::{Context, Waker};
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, SanType, date_time_ymd};
 
@@ -141,6 +142,10 @@ fn new_files_are_taken_when_they_fit_together() {
     let ca = TestCa::new();
     let tls = ca.tls("n1");
     let first = tls.server();
+    // Any second check would refuse this connection, which has no certificate.
+    let admission = tls.open.add(&[], tls.judge());
+    let is_open = || admission.check(&Context::from_waker(Waker::noop())).is_ok();
+    assert!(!tls.reload().unwrap() && is_open(), "the same files judge a handshake twice");
     assert!(!tls.reload().unwrap(), "nothing has changed");
     let old_key = fs::read(&tls.files.key).unwrap();
     let new_key = {
@@ -158,4 +163,5 @@ fn new_files_are_taken_when_they_fit_together() {
     write_key(&tls.files.key, &new_key);
     assert!(tls.reload().unwrap());
     assert!(!Arc::ptr_eq(&first, &tls.server()));
+    assert!(!is_open(), "the new files have not judged an open connection");
 }
