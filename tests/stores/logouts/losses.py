@@ -56,7 +56,7 @@ def empty_restart(shop: Shop) -> None:
     shop.restart_empty()
     come_back(crowd)
     shop.expect_soon("an empty restart raises an alert", shop.alerts, "Lost lost in a restart")
-    shop.expect_soon("status names it", shop.status, "started empty .*: a loss, unless")
+    shop.expect_soon("status names it", shop.status, "started empty .* it lost all sessions")
 
 
 def growth(shop: Shop) -> None:

@@ -158,8 +158,8 @@ fn session_table(page: &mut Page, it: &SessionStatus) {
     let age = duration(it.now_ms.saturating_sub(it.since_ms) / 1000);
     page.say(&format!("  counted by {} for {age}, since {}", it.node, it.since_event));
     if it.is_since_formation {
-        let when = moment(it.since_ms, it.now_ms);
-        page.say(&format!("  started empty {when}: a loss, unless the cluster is new"));
+        page.say(&format!("  started empty {}", moment(it.since_ms, it.now_ms)));
+        page.say("  unless the cluster is new, it lost all sessions then");
     }
     for (name, at_ms) in [("flush", it.last_flush_ms), ("eviction", it.last_eviction_ms)] {
         let when = at_ms.map_or("none in that time".to_owned(), |at_ms| moment(at_ms, it.now_ms));
