@@ -81,7 +81,8 @@ async fn accept(
         () = turns.wait() => {}
     }
     let began = Instant::now();
-    let signed = hello.into_stream(tls.config());
+    let config = tls.config(hello.client_hello().named_groups().unwrap_or_default());
+    let signed = hello.into_stream(config);
     *turns.spent.lock() += began.elapsed();
     signed.into_fallible().await.map_err(Some)
 }

@@ -12,6 +12,7 @@
 
 mod ciphers;
 mod clients;
+mod curves;
 mod files;
 
 use std::path::PathBuf;
@@ -25,11 +26,12 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{NamedGroup, RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 pub use files::BadFile;
 
 use clients::Clients;
+use curves::Configs;
 use files::{FileBytes, bad};
 
 /// Options for TLS (`-Z`).
@@ -112,7 +114,7 @@ pub struct ClientTls {
 struct Material {
     /// Contents of the files, to notice that they have changed.
     bytes: FileBytes,
-    config: Arc<ServerConfig>,
+    configs: Configs,
     verifier: Arc<dyn ClientCertVerifier>,
     chain: Vec<Vec<u8>>,
     /// When the files were last loaded, or found unchanged on request.
@@ -189,9 +191,9 @@ impl ClientTls {
         &self.options
     }
 
-    /// The configuration for a new connection.
-    pub(crate) fn config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.current.lock().config)
+    /// The configuration for a new connection, whose client has `offered` these curves.
+    pub(crate) fn config(&self, offered: &[NamedGroup]) -> Arc<ServerConfig> {
+        self.current.lock().configs.for_client(offered)
     }
 }
 
@@ -209,20 +211,25 @@ impl Material {
         let key = bytes.certified_key(options, &provider)?;
         let chain = key.cert.iter().map(|der| der.to_vec()).collect();
         let roots = bytes.roots(options)?;
-        let provider = Arc::new(provider);
-        let verifier = verifier(options, roots, &provider)?;
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(versions)
-            .map_err(TlsError::Nothing)?
-            .with_client_cert_verifier(Arc::clone(&verifier))
-            .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        if options.session_cache {
-            config.session_storage = ServerSessionMemoryCache::new(SESSION_COUNT_MAX);
-        } else {
-            config.session_storage = Arc::new(NoServerSessionStorage {});
-            config.send_tls13_tickets = 0;
-        }
-        Ok(Self { bytes, config: Arc::new(config), verifier, chain, read_at: Instant::now() })
+        let verifier = verifier(options, roots, &Arc::new(provider.clone()))?;
+        let key = Arc::new(SingleCertAndKey::from(key));
+        let sessions =
+            options.session_cache.then(|| ServerSessionMemoryCache::new(SESSION_COUNT_MAX));
+        let configs = Configs::new(provider, |provider| {
+            let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+                .with_protocol_versions(versions)
+                .map_err(TlsError::Nothing)?
+                .with_client_cert_verifier(Arc::clone(&verifier))
+                .with_cert_resolver(Arc::<SingleCertAndKey>::clone(&key));
+            if let Some(sessions) = sessions.clone() {
+                config.session_storage = sessions;
+            } else {
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+            }
+            Ok(config)
+        })?;
+        Ok(Self { bytes, configs, verifier, chain, read_at: Instant::now() })
     }
 }
 

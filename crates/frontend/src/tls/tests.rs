@@ -107,9 +107,18 @@ fn config_of(
     versions: &[&'static SupportedProtocolVersion],
     certificate: Option<(&TestCa, &str)>,
 ) -> Arc<ClientConfig> {
+    config_with(crypto_provider(), ca, versions, certificate)
+}
+
+fn config_with(
+    provider: CryptoProvider,
+    ca: &TestCa,
+    versions: &[&'static SupportedProtocolVersion],
+    certificate: Option<(&TestCa, &str)>,
+) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca.path("ca.crt")).unwrap()).unwrap();
-    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(versions)
         .unwrap()
         .with_root_certificates(roots);
@@ -148,6 +157,28 @@ fn clients_are_served_over_both_versions_beside_plain_ones() {
     assert_eq!(fixture.totals().ssl_new_sessions, 0);
 }
 
+#[test]
+fn a_client_gets_the_curve_that_it_prefers_without_a_second_hello() {
+    use kx_group::{SECP256R1, SECP384R1, X25519};
+    let ca = TestCa::new();
+    let fixture = Fixture::start(ca.options());
+    let offers = [
+        vec![X25519, SECP256R1, SECP384R1],
+        vec![SECP256R1, SECP384R1],
+        vec![SECP384R1, X25519],
+        vec![SECP384R1],
+    ];
+    for kx_groups in offers {
+        for version in BOTH {
+            let provider = CryptoProvider { kx_groups: kx_groups.clone(), ..crypto_provider() };
+            let client = fixture.client(&config_with(provider, &ca, &[version], None)).unwrap();
+            let agreed = client.conn.negotiated_key_exchange_group().unwrap();
+            assert_eq!(agreed.name(), kx_groups[0].name(), "{version:?}");
+            assert_eq!(client.conn.handshake_kind(), Some(HandshakeKind::Full));
+        }
+    }
+}
+
 /// Method: a pipe far narrower than a record, so that the end of a reply stays in the TLS buffer
 /// unless it is flushed.
 #[tokio::test]
@@ -160,7 +191,7 @@ async fn the_end_of_a_reply_is_not_kept() {
     let (client, server) = tokio::io::duplex(100);
     let serve = tokio::spawn(async move {
         let mut stream =
-            tokio_rustls::TlsAcceptor::from(tls.config()).accept(server).await.unwrap();
+            tokio_rustls::TlsAcceptor::from(tls.config(&[])).accept(server).await.unwrap();
         let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
         connection::serve(&mut stream, OneNode::default(), context, entry).await.unwrap();
     });

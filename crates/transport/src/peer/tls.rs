@@ -237,8 +237,9 @@ fn configs(
 
 #[expect(deprecated, reason = "see the comment on rustls in Cargo.toml")]
 fn crypto_provider() -> CryptoProvider {
-    // The default order begins with P-384, which takes several times as long.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    // A server of rustls picks P-384 whenever both sides have it, in whatever order. That costs
+    // another round trip and several times the CPU time, while a whole fleet may be reconnecting.
+    let kx_groups = vec![kx_group::X25519];
     CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
 }
 

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::task::{Context, Waker};
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, SanType, date_time_ymd};
+use rustls::{HandshakeKind, NamedGroup};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::certificate::node_uri;
 use super::testing::{TestCa, write_key};
@@ -30,12 +32,25 @@ fn a_good_certificate_is_taken_and_names_its_node() {
 }
 
 #[test]
-fn handshakes_use_the_fast_curves() {
+fn secrets_have_keys_on_the_fast_curve() {
     let Secrets { node, agent } = Secrets::create().unwrap();
     for key in [node, agent].map(|text| rcgen::KeyPair::from_pem(key_of(&text)).unwrap()) {
         assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
-    assert_eq!(crypto_provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+}
+
+#[tokio::test]
+async fn peers_agree_on_the_fast_curve_in_one_round_trip() {
+    let tls = TestCa::new().tls("n1");
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let (client, _server) = tokio::try_join!(
+        TlsConnector::from(tls.client()).connect("n1".try_into().unwrap(), near),
+        TlsAcceptor::from(tls.server()).accept(far),
+    )
+    .unwrap();
+    let session = client.get_ref().1;
+    assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519);
+    assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
 }
 
 fn key_of(secret: &str) -> &str {
