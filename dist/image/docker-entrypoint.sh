@@ -8,7 +8,7 @@ case "$1 ${2--}" in
     "server -") [ -n "$RAFTCACHED_JOIN" ] || exec memcached "$@" ;;
 esac
 case $1 in
-    -h | --help | server | agent) ;;
+    -h | --help | help | server | agent) ;;
     "" | -* | memcached) exec memcached "$@" ;;
     # A command of raftcached comes first, because `top` is also a program.
     *) if command -v "$1" > /dev/null && ! raftcached help "$1" > /dev/null 2>&1; then exec "$@"; fi ;;
