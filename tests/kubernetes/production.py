@@ -182,11 +182,14 @@ class PlatformTeam(Operator):
         shell("kubectl create job nightly --from=cronjob/raftcached-backup")
         shell(f"kubectl wait job/nightly --for=condition=complete --timeout={WAIT_S - 10}s")
         shell("kubectl delete job/nightly")
+        shell(f"{REUSE} --wait --set backup.reader=true")
+        # The schedule may have fired too.
+        names = shell("kubectl exec raftcached-backup-reader -- ls /backups").split()
+        newest = max(name for name in names if name.endswith(".items"))
         shell("kubectl exec raftcached-0 -- raftcached delete --prefix page:")
         assert self.client.fetch("page:0") is None
-        shell(f"{REUSE} --wait --set backup.reader=true")
         shell(
-            "kubectl exec raftcached-backup-reader -- sh -c 'cat /backups/*20*' "
+            f"kubectl exec raftcached-backup-reader -- cat /backups/{newest} "
             "| kubectl exec -i raftcached-0 -- raftcached restore -"
         )
         shell(f"{REUSE} --set backup.reader=false")
