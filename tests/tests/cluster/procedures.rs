@@ -52,6 +52,8 @@ struct Procedure {
     starts_released: bool,
     /// Whether the steps stop nodes. They begin with n1, which then is the leader.
     stops_nodes: bool,
+    /// Whether a step closes all connections, which the manual allows only with the verdict `OK`.
+    closes_connections: bool,
     /// Whether the agents get `--move-from`.
     moves_on_demand: bool,
     /// The server on the first spare machine that holds the sessions at the start.
@@ -71,6 +73,7 @@ impl Procedure {
             site: Site::SMALL,
             starts_released: false,
             stops_nodes: false,
+            closes_connections: false,
             moves_on_demand: false,
             old_server: None,
             cache_mib: Site::SMALL.memory_mib,
@@ -93,6 +96,10 @@ impl Procedure {
 
     fn stopping_nodes(self) -> Self {
         Self { stops_nodes: true, ..self }
+    }
+
+    fn closing_connections(self) -> Self {
+        Self { closes_connections: true, ..self }
     }
 
     fn with_spares(self, spare_machines: usize) -> Self {
@@ -170,7 +177,7 @@ table! {
         site: Site { spare_machines: 3, is_group: true, ..Site::SMALL },
         ..Procedure::of(nodes::renew_group, 200).stopping_nodes()
     },
-    rotation: Procedure::of(nodes::rotate_secrets, 4000),
+    rotation: Procedure::of(nodes::rotate_secrets, 4000).closing_connections(),
     grow_and_shrink: Procedure::of(nodes::grow_and_shrink, 2000).with_spares(3),
     agent_restart: Procedure::of(nodes::restart_agents, 100),
     nightly_backup: Procedure::of(copies::back_up_one_night, 500),

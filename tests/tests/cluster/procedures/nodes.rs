@@ -104,6 +104,8 @@ pub(super) fn replace_secrets(operator: &Operator<'_>) -> Result<()> {
     let mut table = status.lines().skip_while(|line| !line.trim_start().starts_with("secret "));
     let old = table.nth(1).and_then(|row| row.split_whitespace().next());
     let old = old.with_context(|| format!("no secret in: {status}"))?;
+    // `watch` waits for this verdict after each step.
+    page.check_says("Begin step 3 only while the verdict is `OK`")?;
     operator.begin()?;
     for number in 1..=3 {
         let step = page.step(number)?;

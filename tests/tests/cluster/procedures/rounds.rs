@@ -90,7 +90,7 @@ fn procedures() -> [(&'static str, Procedure); 8] {
         ("leader_kill", Procedure::of(kill_leader, 500).stopping_nodes()),
         ("rolling_restart", Procedure::of(restart_others, 2000).stopping_nodes()),
         ("replacement", Procedure::of(replace_disk, 1000).stopping_nodes()),
-        ("rotation", Procedure::of(rotate_secrets, 4000)),
+        ("rotation", Procedure::of(rotate_secrets, 4000).closing_connections()),
         ("grow_and_shrink", Procedure::of(grow_and_shrink, 2000)),
         ("agent_restart", Procedure::of(restart_second_agent, 100)),
         ("nightly_backup", Procedure::of(copies::back_up_one_night, 500)),

@@ -7,11 +7,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Bed, Dns, Link, Rng};
+use cluster_tests::{Bed, Dns, Link, Rng, wait_every};
 use nix::sys::signal::Signal;
 
 use super::nodes::plain_agent;
-use super::operator::{Operator, PATIENCE, Record, VOTERS, strict_drain};
+use super::operator::{LOOK_EVERY, Operator, PATIENCE, Record, VOTERS, strict_drain};
 use super::users::lock;
 use super::{Procedure, say};
 
@@ -47,6 +47,9 @@ pub(super) struct Plan {
     timing: Timing,
     follower_sync: Duration,
     is_group: bool,
+    /// Whether the procedure begins only when the verdict shows the trouble. A block that the
+    /// verdict cannot show yet is a known issue of `docs/guarantees.md`.
+    awaits_verdict: bool,
     phase: Mutex<Phase>,
     phase_changed: Condvar,
     is_trouble_over: AtomicBool,
@@ -71,6 +74,8 @@ impl Plan {
     pub(super) fn draw(procedure: &Procedure, trouble: Option<Trouble>, seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let (is_before, fraction) = (rng.pick(&[true, false]), rng.below(100) as f64 / 100.0);
+        let awaits_verdict =
+            procedure.closes_connections && trouble == Some(Trouble::BlockedConnections);
         // Some troubles matter only if they meet the leader's stop, which is the first step. They
         // stay close to that step, so that each seed gives a pair the same verdict.
         let timing = match trouble.filter(|_| procedure.stops_nodes) {
@@ -81,7 +86,7 @@ impl Plan {
                 | Trouble::BlockedConnections
                 | Trouble::DeadAgent,
             ) => Timing::Before(LEAD_MAX.mul_f64(fraction)),
-            _ if is_before => Timing::Before(LEAD_MAX.mul_f64(fraction)),
+            _ if is_before || awaits_verdict => Timing::Before(LEAD_MAX.mul_f64(fraction)),
             Some(Trouble::SecondOperator) => Timing::During(LEAD_MAX.mul_f64(fraction)),
             _ => Timing::During(procedure.span.mul_f64(fraction)),
         };
@@ -92,6 +97,7 @@ impl Plan {
             timing,
             follower_sync: Duration::from_millis(80 + rng.below(121)),
             is_group: procedure.site.is_group,
+            awaits_verdict,
             phase: Mutex::new(Phase::Preparing),
             phase_changed: Condvar::new(),
             is_trouble_over: AtomicBool::new(false),
@@ -161,12 +167,7 @@ impl Plan {
                 bed.nodes.all().into_iter().try_for_each(|node| bed.hosts.set_link(node, link))
             }),
             Trouble::NarrowFollower => self.narrow_follower(bed),
-            Trouble::BlockedConnections => self.hold(8, |is_on| {
-                let action = if is_on { "--append" } else { "--delete" };
-                let rule = format!("iptables -w {action} INPUT -i wire -p tcp --syn -j DROP");
-                let mut followers = VOTERS.filter(|node| *node != self.leader);
-                followers.try_for_each(|node| bed.shell(node)?.run(&rule)?.check(0, ""))
-            }),
+            Trouble::BlockedConnections => self.block_connections(bed),
             Trouble::PausedNode => self.hold(2, |is_on| {
                 bed.nodes.signal(victim, if is_on { Signal::SIGSTOP } else { Signal::SIGCONT })
             }),
@@ -193,6 +194,22 @@ impl Plan {
                 Ok(())
             }
         }
+    }
+
+    fn block_connections(&self, bed: &Bed) -> Result<()> {
+        // The longer block outlasts a rotation that ignores the verdict.
+        self.hold(if self.awaits_verdict { 14 } else { 8 }, |is_on| {
+            let action = if is_on { "--append" } else { "--delete" };
+            let rule = format!("iptables -w {action} INPUT -i wire -p tcp --syn -j DROP");
+            let mut followers = VOTERS.filter(|node| *node != self.leader);
+            followers.try_for_each(|node| bed.shell(node)?.run(&rule)?.check(0, ""))?;
+            if is_on && self.awaits_verdict {
+                wait_every(LOOK_EVERY, "the verdict to show the block", PATIENCE, || {
+                    bed.shell(0)?.run("raftcached status")?.check(1, "cannot open a new connection")
+                })?;
+            }
+            Ok(())
+        })
     }
 
     /// The follower is not n1, to which the balancer sends its users.
