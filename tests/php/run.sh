@@ -78,7 +78,7 @@ install_frameworks() {
         --no-install-recommends -o "Dir::Etc::preferences=$1/pins" \
         php-laravel-framework php-symfony-{framework-bundle,security-bundle,yaml}
     find "$1/archives" -name 'php-*_all.deb' -exec dpkg --extract {} "$1" ';'
-    find "$1/usr" -name '*autoload.php' -exec sed -i 's|/usr/share/php/||g' {} +
+    find "$1/usr" -name '*autoload*.php' -exec sed -i 's|/usr/share/php/||g' {} +
 }
 
 versions() {
