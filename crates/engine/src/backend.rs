@@ -89,7 +89,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// The reason why requests time out at the moment, if this endpoint knows one.
     fn outage(&self) -> Option<Unavailable>;
 
-    /// False while the endpoint has been cut off from its cluster for some seconds.
+    /// False while clients should turn to another endpoint: this one has been cut off from its
+    /// cluster for some seconds, or its copy of the items is too far behind for reads.
     fn accepting(&self) -> bool;
 
     /// Brings [`Backend::engine_stats`] and [`Backend::memory_limit_max`] up to date. Ready in

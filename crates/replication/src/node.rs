@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ::client::agent::report::RefusedCommands;
 use ::client::link::explanation::Explanation;
 use consensus::raft::storage::Storage;
-use engine::{Backend as _, Unavailable};
+use engine::Unavailable;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -87,7 +87,8 @@ impl Node {
 
     /// Whether this node answers clients and is not cut off from a quorum.
     pub fn is_serving(&self) -> bool {
-        self.facts().readiness.is_serving() && self.client.accepting()
+        let replica = &self.members.replica;
+        self.facts().readiness.is_serving() && !replica.contact.is_isolated(&replica.timing)
     }
 
     /// Resolves with the reason when the node must stop.

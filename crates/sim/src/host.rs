@@ -375,7 +375,7 @@ impl Host {
         self.node().is_some_and(|node| node.view().serving)
     }
 
-    /// Whether the node refuses new clients because it considers itself isolated.
+    /// Whether the node refuses new clients because it is isolated or behind.
     pub fn refuses_clients(&self) -> bool {
         let Some(NodeProcess { process, .. }) = &self.process else { return false };
         // `accepting` reads the clock of the process's runtime.

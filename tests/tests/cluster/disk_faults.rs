@@ -6,10 +6,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    ClientError, Cluster, Durability, Figures, FileSystem, LoopDisk, Rng, Strace, TextClient,
-    Writers, alone, count, lacks, skip, wait_for,
+    ClientError, Cluster, ClusterOptions, Durability, Figures, FileSystem, LoopDisk, Rng, Strace,
+    TextClient, Writers, alone, count, lacks, skip, wait_for,
 };
 
+use crate::full_disks::PATIENT;
 use crate::kill_all::start_on;
 use crate::operators_day::Page;
 
@@ -181,6 +182,46 @@ fn one_full_disk_is_not_noticed() -> Result<()> {
         cluster.wait_healthy(HEALTHY_WITHIN)?;
         cluster.wait_equal(HEALTHY_WITHIN)?;
     }
+    cluster.finish()
+}
+
+/// A node that cannot read must send its clients away, or load balancers would keep them there.
+///
+/// Method: the log of a follower fills its disk. The budget is so long that no read times out.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_follower_whose_log_is_full_refuses_clients_before_a_read_fails() -> Result<()> {
+    let _alone = alone();
+    let world = tempfile::Builder::new().prefix("full-disk-").tempdir()?;
+    let Some(disks) = disks(world.path(), 1)? else { return Ok(()) };
+    let [disk] = disks.as_slice() else { anyhow::bail!("one disk") };
+    let (data, data_dirs) = (Some(Durability::Fsync), vec![disk.path().join("data")]);
+    let options = ClusterOptions { data, data_dirs, args: PATIENT.into(), ..Default::default() };
+    let cluster = Cluster::start_with(options)?;
+    cluster.move_leader(1)?;
+    // Retry, because a purge of the log at this moment frees space again.
+    wait_for("a stuck log", FULL_WITHIN, || {
+        disk.fill(Some(LEFT))?;
+        flood(&cluster)?;
+        let said = cluster.check_ready(0).err().context("it is ready")?.to_string();
+        ensure!(said.contains("the disk is stuck"), "{said}");
+        Ok(())
+    })?;
+    let connect = |node| TextClient::connect_within(cluster.client_port(node), HEALTHY_WITHIN);
+    connect(1)?.set("late", 0, 0, b"1")?;
+    let mut reader = connect(0)?;
+    reader.send(b"get late\r\n")?;
+    wait_for("the node to refuse clients", Duration::from_secs(10), || {
+        ensure!(connect(0).is_err(), "it accepts them");
+        Ok(())
+    })?;
+    connect(2)?.get("late")?.context("a false miss")?;
+    disk.fill(None)?;
+    let reply = reader.line()?;
+    ensure!(reply == "VALUE late 0 1", "the waiting read gets {reply}");
+    wait_for("the node to accept clients", HEALTHY_WITHIN, || {
+        connect(0)?.get("late")?.map(drop).context("a false miss")
+    })?;
     cluster.finish()
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
 
 use engine::{BatchHeader, Origin, STATE_VERSION_FIRST, SharedOutcomes, Unavailable, UnixMillis};
 use futures_util::future::BoxFuture;
@@ -23,6 +24,8 @@ pub struct AppliedIndex {
     /// The outcomes of this replica's own unacknowledged batches, each with its origin.
     outcomes: Mutex<VecDeque<(Origin, SharedOutcomes)>>,
     waiters: Mutex<Vec<Waiter>>,
+    /// The highest index for which a reader has waited in vain.
+    missed: AtomicU64,
     /// Digests at the last indices, newest at the back: replicas are compared at equal indices.
     digests: Mutex<VecDeque<(u64, u64)>>,
     /// By sender: the newest epoch of which a batch was applied lately.
@@ -149,11 +152,21 @@ impl AppliedIndex {
         waiters.retain(|waiter| {
             let expired = waiter.born < before;
             if expired {
+                self.missed.fetch_max(waiter.index, Ordering::Relaxed);
                 waiter.cell.complete(Err(Unavailable::Timeout));
             }
             !expired
         });
         !waiters.is_empty()
+    }
+
+    /// Whether this replica still lacks an entry for which a reader has waited in vain, or has been
+    /// waiting for longer than `patience`. Every later read needs that entry too.
+    pub(crate) fn is_behind(&self, patience: Option<Duration>) -> bool {
+        self.index() < self.missed.load(Ordering::Relaxed)
+            || patience.is_some_and(|patience| {
+                self.waiters.lock().iter().any(|waiter| patience <= waiter.born.elapsed())
+            })
     }
 
     /// `(index, digest)` of the last applied batches, oldest first.
@@ -235,5 +248,20 @@ mod tests {
         let (reached, cell) = waiter(4);
         applied.wait(reached);
         assert_eq!(cell.wait().await, Ok(UnixMillis(4)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_is_behind_until_it_has_what_a_reader_has_missed() {
+        let (applied, second) = (AppliedIndex::default(), Duration::from_secs(1));
+        let verdicts = || [None, Some(second)].map(|patience| applied.is_behind(patience));
+        applied.wait(waiter(9).0);
+        assert_eq!(verdicts(), [false, false]);
+        tokio::time::advance(second).await;
+        assert_eq!(verdicts(), [false, true]);
+        applied.expire(Instant::now());
+        applied.publish(8, 0);
+        assert_eq!(verdicts(), [true, true]);
+        applied.publish(9, 0);
+        assert_eq!(verdicts(), [false, false]);
     }
 }

@@ -233,6 +233,15 @@ impl Replica {
         Some(self.log.waited_for()).filter(|waited| self.timing.disk_stuck() <= *waited)
     }
 
+    /// Whether reads fail on this replica, because it lacks committed entries. A read must have
+    /// timed out, so a replica that is only slow does not count. With a stuck disk, a shorter wait
+    /// is proof enough, and a load balancer can then move the readers before they get an error.
+    ///
+    /// At worst, this stays true for one budget during which reads would have succeeded late.
+    pub fn is_behind(&self) -> bool {
+        self.applied.is_behind(self.disk_stuck().map(|_| self.timing.disk_stuck()))
+    }
+
     /// Whether this replica leads, although its disk is stuck or full.
     pub fn needs_heir(&self) -> bool {
         (self.disk_space.is_short() || self.disk_stuck().is_some())

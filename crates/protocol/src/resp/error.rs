@@ -28,7 +28,7 @@ pub enum RespError {
     Ignored,
     /// A backslash in a quoted word of an inline command.
     InlineEscape,
-    /// The endpoint has been cut off from its cluster for some seconds.
+    /// The endpoint has been cut off from its cluster, or has fallen behind it.
     Isolated,
     /// `MULTI` inside a transaction.
     NestedMulti,

@@ -257,7 +257,8 @@ impl Backend for Client {
     }
 
     fn accepting(&self) -> bool {
-        !self.parts.writer.contact.is_isolated(&self.parts.writer.timing)
+        let replica = &self.parts.lead.replica;
+        !replica.contact.is_isolated(&replica.timing) && !replica.is_behind()
     }
 
     async fn refresh_stats(&self) {
