@@ -47,7 +47,6 @@ pub mod fuzzing {
 
 /// Runs the command that the command line names, and returns the exit status.
 pub fn main() -> ExitCode {
-    process::do_without_huge_pages();
     process::disable_core_dumps();
     abort_on_panic();
     process::take_name();

@@ -166,6 +166,8 @@ fn fill(
 ) -> Result<Cluster> {
     let options = ClusterOptions { args: "-m 64".to_owned(), ..ClusterOptions::default() };
     let cluster = Cluster::start_with(options)?;
+    let process = fs::read_to_string(format!("/proc/{}/status", cluster.pid(0)?))?;
+    ensure!(process.contains("THP_enabled:\t0"), "a node uses transparent huge pages");
     let (done, next) = (AtomicBool::new(false), AtomicU64::new(0));
     let violations = Violations::default();
     let started = Instant::now();

@@ -22,14 +22,6 @@ use crate::failure::Failure;
 use crate::run::runtime_files::Pidfile;
 use crate::streams;
 
-/// Disables transparent huge pages. A page of 2 MiB stays resident as long as one item in it lives,
-/// which makes a difference of a sixth in memory. Must be called first, because existing huge pages
-/// stay.
-pub(crate) fn do_without_huge_pages() {
-    // An old system has no such switch, and the process only takes more memory.
-    let _ = nix::sys::prctl::set_thp_disable(true);
-}
-
 /// Sets the soft core limit to 0, because a core has sessions, passwords and keys. The hard limit
 /// stays, so that `-r` can raise the soft one again.
 pub(crate) fn disable_core_dumps() {
