@@ -241,8 +241,8 @@ mod tests {
         applied.wait(late);
         applied.publish(5, 0);
         assert_eq!(early_cell.wait().await, Ok(UnixMillis(5)));
-        assert!(applied.expire(Instant::now() - std::time::Duration::from_secs(1)));
-        assert!(!applied.expire(Instant::now() + std::time::Duration::from_secs(1)));
+        assert!(applied.expire(Instant::now() - Duration::from_secs(1)));
+        assert!(!applied.expire(Instant::now() + Duration::from_secs(1)));
         assert_eq!(late_cell.wait().await, Err(Unavailable::Timeout));
 
         let (reached, cell) = waiter(4);
