@@ -87,8 +87,7 @@ impl Node {
 
     /// Whether this node answers clients and is not cut off from a quorum.
     pub fn is_serving(&self) -> bool {
-        let replica = &self.members.replica;
-        self.facts().readiness.is_serving() && !replica.contact.is_isolated(&replica.timing)
+        self.facts().readiness.is_serving() && !self.members.replica.is_isolated()
     }
 
     /// Resolves with the reason when the node must stop.

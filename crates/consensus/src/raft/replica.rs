@@ -233,6 +233,11 @@ impl Replica {
         Some(self.log.waited_for()).filter(|waited| self.timing.disk_stuck() <= *waited)
     }
 
+    /// Whether this replica has known no quorum for so long that it turns new clients away.
+    pub fn is_isolated(&self) -> bool {
+        self.contact.is_isolated(&self.timing)
+    }
+
     /// Whether reads fail on this replica, because it lacks committed entries. A read must have
     /// timed out, so a replica that is only slow does not count. With a stuck disk, a shorter wait
     /// is proof enough, and a load balancer can then move the readers before they get an error.

@@ -91,7 +91,9 @@ impl RespError {
             }
             Self::Ignored => "",
             Self::InlineEscape => "UNSUPPORTED an inline command must not have escapes",
-            Self::Isolated => "MASTERDOWN this endpoint is cut off from its cluster",
+            Self::Isolated => {
+                "MASTERDOWN this endpoint is cut off from its cluster, or has fallen behind"
+            }
             Self::NestedMulti => "ERR MULTI calls can not be nested",
             Self::NoSuchKey => "ERR no such key",
             Self::NoTransaction => "ERR EXEC or DISCARD without MULTI",

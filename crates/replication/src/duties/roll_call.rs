@@ -146,7 +146,7 @@ impl RollCall {
             has_silent: !members.silent(view).is_empty(),
             misses_former: !replica.peers.missed().is_empty(),
             is_out_of_touch: was_member && members.is_out_of_touch(),
-            is_isolated: replica.contact.is_isolated(&replica.timing),
+            is_isolated: replica.is_isolated(),
             has_moved: members.moved(view).keys().any(|id| view.leads() || *id == view.id()),
         }
     }

@@ -258,7 +258,7 @@ impl Backend for Client {
 
     fn accepting(&self) -> bool {
         let replica = &self.parts.lead.replica;
-        !replica.contact.is_isolated(&replica.timing) && !replica.is_behind()
+        !replica.is_isolated() && !replica.is_behind()
     }
 
     async fn refresh_stats(&self) {

@@ -60,8 +60,7 @@ impl Outlook {
                 || matches!(view.voter_sets(), [old, new] if !new.is_subset(old)),
             has_lost_successor: false,
             is_short: members.seats(&view).voters().free(members.voters_max()) != 0 || is_changing,
-            may_commit: !replica.contact.is_isolated(&replica.timing)
-                || spare_voters(view.voter_sets(), lives).is_some(),
+            may_commit: !replica.is_isolated() || spare_voters(view.voter_sets(), lives).is_some(),
         }
     }
 

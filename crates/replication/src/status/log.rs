@@ -22,7 +22,7 @@ impl StatusLog {
     /// Logs the verdict each time it changes while there is no quorum, and when the quorum is back.
     fn log_isolation(&self, reporter: Reporter<'_>, answers: &[MemberStatus]) {
         let (members, mut logged) = (&reporter.0.members, self.verdict.lock());
-        if !members.replica.contact.is_isolated(&members.replica.timing) {
+        if !members.replica.is_isolated() {
             if !std::mem::take(&mut *logged).is_empty() {
                 tracing::info!("quorum restored");
             }
