@@ -59,6 +59,9 @@ pub struct PeerTls {
     /// not checked.
     name: Option<String>,
     current: Mutex<Arc<Material>>,
+    /// The secrets or CAs that open connections may rest on: the current ones, and then those that
+    /// were removed since connections were last closed.
+    admitted: Mutex<Vec<String>>,
     /// Serializes reloads, so that the files read last are the ones in use.
     reading: Mutex<()>,
     pub(crate) open: OpenConnections,
@@ -86,9 +89,10 @@ impl PeerTls {
         let bytes = files.read()?;
         let material = Material::new(bytes, &files, name, UnixTime::now())?;
         files.warn_if_exposed();
+        let admitted = Mutex::new(material.trust.trusts.clone());
         let current = Mutex::new(Arc::new(material));
         let (reading, open) = Default::default();
-        Ok(Self { files, name: name.map(str::to_owned), current, reading, open })
+        Ok(Self { files, name: name.map(str::to_owned), current, admitted, reading, open })
     }
 
     /// The paths of the certificate, the key and the CA.
@@ -96,9 +100,11 @@ impl PeerTls {
         &self.files
     }
 
-    /// The secrets or CAs that new connections use and trust.
+    /// The secrets or CAs that this process uses and trusts. A removed one is listed until its
+    /// connections are closed, because operators take its absence for the end of a rotation.
     pub fn trust(&self) -> pb::Trust {
-        self.current.lock().trust.clone()
+        let trust = self.current.lock().trust.clone();
+        pb::Trust { trusts: self.admitted.lock().clone(), ..trust }
     }
 
     /// Must be called before [`PeerTls::server`] or [`PeerTls::client`], for the same handshake.
@@ -123,6 +129,7 @@ impl PeerTls {
     ///
     /// As [`PeerTls::load`]; the previous certificates stay in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
+        let _reading = self.reading.lock();
         let has_changed = self.read_again()?;
         self.close_distrusted();
         Ok(has_changed)
@@ -131,6 +138,7 @@ impl PeerTls {
     /// As [`PeerTls::reload`], but only files that have not changed since the last call close
     /// connections, because a file that is half written lacks CAs.
     fn poll(&self) -> Result<(), TlsError> {
+        let _reading = self.reading.lock();
         if !self.read_again()? {
             self.close_distrusted();
         }
@@ -138,12 +146,12 @@ impl PeerTls {
     }
 
     fn close_distrusted(&self) {
-        let verifier = Arc::clone(&self.current.lock().verifier);
-        self.open.close_distrusted(&verifier);
+        let current = Arc::clone(&self.current.lock());
+        self.open.close_distrusted(&current.verifier);
+        self.admitted.lock().clone_from(&current.trust.trusts);
     }
 
     fn read_again(&self) -> Result<bool, TlsError> {
-        let _reading = self.reading.lock();
         let bytes = self.files.read()?;
         if bytes == self.current.lock().bytes {
             return Ok(false);
@@ -151,6 +159,10 @@ impl PeerTls {
         let name = self.name.as_deref();
         let material = Material::new(bytes, &self.files, name, UnixTime::now())?;
         let (uses, trusts) = (material.trust.uses.clone(), material.trust.trusts.join(","));
+        let mut admitted = self.admitted.lock();
+        admitted.retain(|known| !material.trust.trusts.contains(known));
+        admitted.splice(..0, material.trust.trusts.iter().cloned());
+        drop(admitted);
         *self.current.lock() = Arc::new(material);
         tracing::info!(%uses, %trusts, "new certificates loaded for connections to peers");
         Ok(true)

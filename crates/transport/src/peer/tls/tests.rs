@@ -180,3 +180,22 @@ fn new_files_are_taken_when_they_fit_together() {
     assert!(!Arc::ptr_eq(&first, &tls.server()));
     assert!(!is_open(), "the new files have not judged an open connection");
 }
+
+#[test]
+fn a_removed_ca_is_listed_until_its_connections_are_closed() {
+    let (old_ca, new_ca) = (TestCa::new(), TestCa::new());
+    let (tls, renewed) = (old_ca.tls("n1"), new_ca.tls("n1"));
+    let (old, new) = (tls.trust().uses, renewed.trust().uses);
+    let admission = tls.open.add(&[], tls.judge());
+    let is_open = || admission.check(&Context::from_waker(Waker::noop())).is_ok();
+    let (from, to) = (&renewed.files, &tls.files);
+    for (from, to) in
+        [(&from.ca, &to.ca), (&from.certificate, &to.certificate), (&from.key, &to.key)]
+    {
+        fs::copy(from, to).unwrap();
+    }
+    tls.poll().unwrap();
+    assert_eq!((tls.trust().trusts, is_open()), (vec![new.clone(), old], true));
+    tls.poll().unwrap();
+    assert_eq!((tls.trust().trusts, is_open()), (vec![new], false));
+}
