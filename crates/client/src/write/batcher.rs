@@ -82,10 +82,11 @@ impl Batcher {
         if queue.draining {
             return Ok(Proposal::refused(Unavailable::Draining));
         }
-        if matches!(*command, Command::Read { len_max, .. } if !queue.takes_read(len_max, source.is_remote))
-        {
-            return Err(Full);
-        }
+        let command = if let Command::Read { key, len_max, is_use } = *command {
+            &Command::Read { key, len_max: queue.limit_read(len_max, source.is_remote)?, is_use }
+        } else {
+            command
+        };
         let is_awaited = |lane| self.line(lane).try_lock().is_err();
         let lane = queue.admit(len_of(command), cost, source.backlog, is_awaited)?;
         let batcher = Arc::as_ptr(self).addr();

@@ -194,14 +194,19 @@ impl Queue {
         if lane.is_some() && may_enter(lane) { Ok(lane) } else { Err(Full) }
     }
 
-    /// Whether one more logged read may return `len_max` bytes. The cluster must be able to keep the
-    /// longest replies to all of them. If they cross the link, other clients' writes wait for them.
-    pub(crate) fn takes_read(&self, len_max: u32, is_remote: bool) -> bool {
+    /// The bytes that one more logged read may return, of the `wanted` ones. The cluster must be able
+    /// to keep the longest replies to all of them. If they cross the link, other clients' writes wait
+    /// for them, so an item that exceeds the window is left to the usual path.
+    pub(crate) fn limit_read(&self, wanted: u32, is_remote: bool) -> Result<u32, Full> {
         let reads = self.batches.iter().map(|batch| batch.reads).fold(self.sent_reads, Reads::plus);
-        let (longest, window) = (reads.len_max + u64::from(len_max), self.window.limit() as u64);
+        let window = self.window.limit() as u64;
+        let widest = u32::try_from(window).unwrap_or(u32::MAX);
+        let len_max = if is_remote { wanted.min(widest) } else { wanted };
+        let longest = reads.len_max + u64::from(len_max);
         let fits =
             longest <= window.max(READS_LEN_MIN) && reads.count * self.returned_len <= window;
-        longest <= LOGGED_READS_LEN_MAX as u64 && (fits || !is_remote)
+        let has_room = longest <= LOGGED_READS_LEN_MAX as u64 && (fits || !is_remote);
+        has_room.then_some(len_max).ok_or(Full)
     }
 
     /// Whether `lane`, or else the open batch, takes any command of a connection without a backlog.
@@ -332,3 +337,18 @@ const WINDOWS_MAX: usize = 8;
 /// limit. If all reach it at once, other writes wait for 0.4 s at 10 Mbit/s.
 const READS_LEN_MIN: u64 = 512 * 1024;
 const COMMAND_OVERHEAD: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_logged_read_that_crosses_the_link_returns_at_most_one_window() {
+        let queue = Queue::default();
+        let window = u32::try_from(queue.window.limit()).unwrap();
+        let limit = |wanted, is_remote| queue.limit_read(wanted, is_remote).ok();
+        assert_eq!(limit(2048, true), Some(2048));
+        assert_eq!(limit(4 * window, true), Some(window));
+        assert_eq!(limit(4 * window, false), Some(4 * window));
+    }
+}
