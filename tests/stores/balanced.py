@@ -99,6 +99,7 @@ def tomcats(name: str, **settings: str) -> Store:
         servers=2,
         settings=settings,
         health="/health",
+        needs_reserve=settings["sticky"] == "true",
     )
 
 
