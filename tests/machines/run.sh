@@ -8,7 +8,7 @@
 #        OLD_COMMIT=COMMIT OLD_BIN=FILE tests/machines/run.sh upgrade
 #
 # upgrade.py follows the upgrade runbook from a release, on machines with systemd. The stage
-# cluster:operators_day provides that release. applications.py follows docs/several-clusters.md
+# upgrade:package provides that release. applications.py follows docs/several-clusters.md
 # with two PHP sites, and also needs systemd, php and prometheus. setup.py follows the path to
 # production with systemd and php, and setup_faults.py disturbs it; QUICK=1 shortens both.
 #

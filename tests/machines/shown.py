@@ -76,7 +76,7 @@ ELSEWHERE = {
         "sudo raftcached member remove ": "cluster:operators_day",
     },
     "operating/two-nodes-down.md": {"sudo systemctl ": "packages"},
-    "operating/upgrade.md": {"": "cluster:operators_day"},
+    "operating/upgrade.md": {"": "upgrade:package"},
     "sessions/django.md": {"python3 -m pip ": "python:table"},
     "sessions/express.md": {"npm ": "node:table"},
     "sessions/flask.md": {"python3 -m pip ": "python:table"},
