@@ -181,6 +181,6 @@ def of(stack: Stack) -> list[Callable[[Site, Stack], None]]:
         a_password_works,
         a_site_switches_and_returns,
     ]
-    if set(stack.no_switch) == set(stack.stock):
+    if set(stack.stock) <= set(stack.no_switch):
         promises.remove(a_site_switches_and_returns)
     return promises + ([] if IS_QUICK else [a_session_has_its_lifetime])
