@@ -86,12 +86,17 @@ beside_valkey() {
         PATH="$alias:$PATH" stage=cluster:redis cluster
 }
 
+# install_source NAME=VERSION installs a server of conda-forge into a directory with that name.
+install_source() {
+    [ -e "$target/sources/$1/bin/${1%=*}" ] ||
+        micromamba create --quiet --yes --prefix "$target/sources/$1" --channel conda-forge "$1"
+}
+
 beside_redis_versions() {
     local package prefix except status=0
     for package in redis-server={6.2,8.8} valkey-server=9.1; do
         prefix="$target/sources/$package" except=()
-        [ -e "$prefix/bin/${package%=*}" ] ||
-            micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$package" || return 1
+        install_source "$package" || return 1
         mkdir -p "$prefix/as-redis" && ln -sf "../bin/${package%=*}" "$prefix/as-redis/redis-server"
         [ "$package" != redis-server=6.2 ] || except=(--except fields_with_a_ttl)
         echo "$package"
@@ -212,6 +217,10 @@ check_version() {
     )
 }
 
+# Uses the Redis of the published figures, because the part `bulk` cannot use that of Debian 12.
 bench() {
-    build_dist && "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached"
+    local redis=redis-server=8.8
+    install_source "$redis" && build_dist &&
+        "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached" \
+            --redis "$target/sources/$redis/bin/redis-server"
 }
