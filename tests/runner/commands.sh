@@ -75,21 +75,16 @@ cluster() {
     done || { echo "FAILED: $module has no tests${pattern:+ like $pattern}: is it a module of main.rs?" && return 1; }
 }
 
-install_valkey() {
-    [ -e "$target/valkey/bin/valkey-server" ] ||
-        micromamba create --quiet --yes --prefix "$target/valkey" --channel conda-forge valkey-server
-}
-
-beside_valkey() {
-    local alias="$target/valkey/as-redis"
-    install_valkey && mkdir -p "$alias" && ln -sf ../bin/valkey-server "$alias/redis-server" &&
-        PATH="$alias:$PATH" stage=cluster:redis cluster
-}
-
-# install_source NAME=VERSION installs a server of conda-forge into a directory with that name.
+# install_source NAME[=VERSION] installs a server of conda-forge into a directory with that name.
 install_source() {
     [ -e "$target/sources/$1/bin/${1%=*}" ] ||
         micromamba create --quiet --yes --prefix "$target/sources/$1" --channel conda-forge "$1"
+}
+
+beside_valkey() {
+    local alias="$target/sources/valkey-server/as-redis"
+    install_source valkey-server && mkdir -p "$alias" && ln -sf ../bin/valkey-server "$alias/redis-server" &&
+        PATH="$alias:$PATH" stage=cluster:redis cluster
 }
 
 beside_redis_versions() {
