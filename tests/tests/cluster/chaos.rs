@@ -18,8 +18,8 @@ pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{env, thread};
 
 use anyhow::{Result, anyhow, ensure};
 use cluster_tests::{
@@ -193,8 +193,10 @@ impl Tally {
     /// Draws the faults of a round, preferring those that have run least often.
     fn draw(&self, ground: &Ground<'_>, rng: &mut Rng) -> Vec<Fault> {
         let times = |fault: &Fault| self.faults.get(&fault.to_string()).copied().unwrap_or(0);
+        let selected = env::var("FAULT").unwrap_or_default();
         let mut faults: Vec<_> = Fault::all_of(ground)
             .into_iter()
+            .filter(|fault| fault.name.contains(&selected))
             .map(|fault| (times(&fault), rng.bits(), fault))
             .collect();
         faults.sort_by_key(|(times, drawn, _)| (*times, *drawn));

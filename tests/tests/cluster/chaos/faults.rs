@@ -7,7 +7,6 @@ mod members;
 mod network;
 mod processes;
 
-use std::env;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
@@ -72,7 +71,7 @@ pub(crate) struct Diary<'a> {
 }
 
 impl Fault {
-    /// The faults that fit a cluster and, if `FAULT` is set, have its value in their names.
+    /// The faults that fit a cluster.
     pub(crate) fn all_of(ground: &Ground<'_>) -> Vec<Self> {
         let fits = |fault: &&Self| match fault.needs {
             Needs::Nothing => true,
@@ -83,8 +82,7 @@ impl Fault {
             Needs::Five => ground.shape.nodes() == 5,
             Needs::Memory => !ground.shape.has_directories(),
         };
-        let told = env::var("FAULT").unwrap_or_default();
-        FAULTS.iter().filter(fits).filter(|fault| fault.name.contains(&told)).copied().collect()
+        FAULTS.iter().filter(fits).copied().collect()
     }
 
     /// Injects the fault after a random delay, and returns when the fault is over.
