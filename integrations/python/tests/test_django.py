@@ -213,6 +213,8 @@ def test_keys_are_those_of_the_cache_engine(cache: dict[str, Any], start: str) -
         ({"SESSION_RAFTCACHED": {"LOCATION": "a"}}, ["raftcached.E002"]),
         ({"SESSION_RAFTCACHED": {"PREFIX": "a b"}}, ["raftcached.E002"]),
         ({"SESSION_CACHE_ALIAS": "removed"}, ["raftcached.E002"]),
+        ({"MIDDLEWARE": settings.MIDDLEWARE[1:]}, ["raftcached.E002"]),
+        ({"MIDDLEWARE": settings.MIDDLEWARE[::-1]}, ["raftcached.E002"]),
     ],
 )
 def test_system_checks(changes: dict[str, Any], found: list[str]) -> None:

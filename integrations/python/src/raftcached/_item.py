@@ -23,6 +23,8 @@ class Item:
         self.value: bytes | None = None
         #: Unknown after a write, because `add` and `cas` do not return it.
         self.cas_unique: int | None = None
+        #: Whether this request has deleted the item, or has lost the reply that would tell.
+        self.may_be_deleted = False
         self._client = client
         self._expiry = 0.0
 
@@ -59,8 +61,11 @@ class Item:
         return self.cas_unique is not None and self._write("cas", value, lifetime, self.cas_unique)
 
     def delete_if_unchanged(self) -> bool:
+        self.may_be_deleted = True
         (reply,) = self._client.run(f"md {self.key} C{self.cas_unique}".encode())
-        return reply.expect("HD", "NF", "EX") == "HD"
+        code = reply.expect("HD", "NF", "EX")
+        self.may_be_deleted = code == "HD" or (code == "NF" and reply.is_repeated)
+        return code == "HD"
 
     def _write(self, verb: str, value: bytes, lifetime: Lifetime, *cas: int) -> bool:
         # An oversized `set` or `ms` would delete the item, which `add` and `cas` keep.

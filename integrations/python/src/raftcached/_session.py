@@ -64,34 +64,46 @@ class StoredSession:
         If another request has rotated the session to the same outline, as in a double click, both
         succeed. Any other end of the old item raises `SessionEndedError`, because a new ID must
         not carry a session past its logout.
+
+        Once the old item may be deleted, `item` is the new one, even after a `StoreError`. The
+        browser then needs the new ID.
         """
-        old, outline = self.item, _rotations.outline(entries.peek())
-        _rotations.mark(self._client, old.key, key, outline)
-        # This request's own marker proves something only once the item is known to outlive it.
-        ignored_key = key
-        for _ in range(CONFLICT_COUNT_MAX):
-            old.read()
-            exists = self._rebase(entries)
-            if not exists and _rotations.follow(self._client, old.key, ignored_key) != outline:
-                _rotations.end(self._client, key)
-                raise SessionEndedError("the session has ended before its ID could change")
-            ignored_key = ""
-            heir, value = Item(self._client, key, old.flags), self.codec.encode(entries.peek())
-            if not heir.add(value, lifetime):
-                raise StoreError("the new session ID is taken")
-            if not exists or old.delete_if_unchanged():
+        heir, is_moved = Item(self._client, key, self.item.flags), False
+        try:
+            self._move_to(heir, entries, lifetime)
+            is_moved = True
+        finally:
+            if heir.value is not None and (is_moved or self.item.may_be_deleted):
                 self.item = heir
-                entries.note_stored(value)
-                return
-            if heir.read() is not None:
-                heir.delete_if_unchanged()
-        raise StoreError(TOO_MANY_CONFLICTS)
+                entries.note_stored(heir.value)
 
     def delete(self) -> None:
         """Raises `SessionEndedError` if the loaded session lives on under another ID."""
         was_loaded, self.item.value, self.item.cas_unique = self.item.value is not None, None, None
         if not _rotations.end(self._client, self.item.key) and was_loaded:
             raise SessionEndedError("another request has changed the session's ID: log out again")
+
+    def _move_to(self, heir: Item, entries: Entries, lifetime: Lifetime) -> None:
+        old, outline = self.item, _rotations.outline(entries.peek())
+        _rotations.mark(self._client, old.key, heir.key, outline)
+        # This request's own marker proves something only once the item is known to outlive it.
+        ignored_key = heir.key
+        for _ in range(CONFLICT_COUNT_MAX):
+            old.read()
+            exists = self._rebase(entries)
+            if not exists and _rotations.follow(self._client, old.key, ignored_key) != outline:
+                heir.value = None
+                _rotations.end(self._client, heir.key)
+                raise SessionEndedError("the session has ended before its ID could change")
+            ignored_key = ""
+            # After a lost reply to the deletion, the heir exists, and may be the only copy.
+            if not old.may_be_deleted and not heir.add(self.codec.encode(entries.peek()), lifetime):
+                raise StoreError("the new session ID is taken")
+            if not exists or old.delete_if_unchanged():
+                return
+            if not old.may_be_deleted and heir.read() is not None:
+                heir.delete_if_unchanged()
+        raise StoreError(TOO_MANY_CONFLICTS)
 
     def _rebase(self, entries: Entries) -> bool:
         """Brings `entries` up to the item as it was last read, and returns whether it existed."""

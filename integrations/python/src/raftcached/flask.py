@@ -43,7 +43,7 @@ class Session(Entries, flask.sessions.SessionMixin):
         self.modified = self.accessed = False
         self._stored = stored
         self._read_error: StoreError | None = None
-        self._has_raised = self._has_failed_to_save = False
+        self._has_raised = self._has_failed_to_save = self._is_rotating = False
 
     def __bool__(self) -> bool:
         return bool(self.keys() - {"_permanent"})
@@ -126,15 +126,19 @@ class SessionInterface(flask.sessions.SessionInterface):
             response.vary.add("Cookie")
         if session._has_raised:
             _report_unavailable(response)
-        # After an exception, Flask calls this method again for the error page.
-        if session._read_error or session._has_failed_to_save:
-            return
-        session._has_failed_to_save = True
-        if _is_over(session):
-            self._delete(app, session, response)
-        elif self._save(app, session) and self.should_set_cookie(app, session):
-            self._set_cookie(app, session, response)
-        session._has_failed_to_save = False
+        try:
+            # After an exception, Flask calls this method again for the error page.
+            if session._read_error or session._has_failed_to_save:
+                return
+            session._has_failed_to_save = True
+            if _is_over(session):
+                self._delete(app, session, response)
+            elif self._save(app, session) and self.should_set_cookie(app, session):
+                self._set_cookie(app, session, response)
+            session._has_failed_to_save = False
+        finally:
+            if session._has_failed_to_save and self._has_moved(app, session):
+                self._set_cookie(app, session, response)
 
     def _save(self, app: Flask, session: Session) -> bool:
         """Returns whether the item was written or refreshed, which proves that it exists.
@@ -148,6 +152,7 @@ class SessionInterface(flask.sessions.SessionInterface):
                 raise StoreError("the new session ID is taken")
             session._stored = stored
         elif stored.item.key != (key := self._key(app, session.sid)):
+            session._is_rotating = True
             stored.rotate(key, session, lifetime)
         elif not (session.modified or app.config["SESSION_REFRESH_EACH_REQUEST"]):
             return False
@@ -159,6 +164,11 @@ class SessionInterface(flask.sessions.SessionInterface):
         else:
             return lifetime.needs_refresh(stored.item.remaining_s) and _refresh(stored, lifetime)
         return True
+
+    def _has_moved(self, app: Flask, session: Session) -> bool:
+        """Whether a failed rotation has gone so far that only the new ID is sure to work."""
+        stored = session._stored if session._is_rotating else None
+        return stored is not None and stored.item.key == self._key(app, session.sid)
 
     def _delete(self, app: Flask, session: Session, response: Response) -> None:
         if session._stored and session.modified:

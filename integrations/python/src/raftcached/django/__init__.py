@@ -45,6 +45,8 @@ class SessionStore(SessionBase):
         super().__init__(session_key)
         #: Why the session could not be read. This request does not try again.
         self.read_error: StoreError | None = None
+        #: The ID that `cycle_key` has moved the session to. The browser needs it even after a 500.
+        self.rotated_key: str | None = None
         self._is_for_error_page = False
         self._own: StoredSession | None = None
 
@@ -102,12 +104,15 @@ class SessionStore(SessionBase):
         entries = self._entries()
         if self.session_key is None:
             return self.create()
-        session_key = _new_id()
-        with _interrupting():
-            key = configuration().make_key(session_key)
-            self._stored(self.session_key).rotate(key, entries, self._lifetime())
-        self._session_key = session_key
-        self.modified = True
+        session_key, stored = _new_id(), self._stored(self.session_key)
+        key = configuration().make_key(session_key)
+        try:
+            with _interrupting():
+                stored.rotate(key, entries, self._lifetime())
+        finally:
+            if stored.item.key == key:
+                self._session_key = self.rotated_key = session_key
+                self.modified = True
 
     async def acycle_key(self) -> None:
         await sync_to_async(self.cycle_key)()

@@ -16,6 +16,8 @@ from .._client import Client
 from .._options import ID_LEN_MAX, check_key
 
 NAMES = ("ADDRESS", "PASSWORD", "PASSWORD_FILE", "PREFIX", "TIMEOUT", "USER")
+MIDDLEWARE = "raftcached.django.middleware.UnavailableMiddleware"
+SESSION_MIDDLEWARE = "django.contrib.sessions.middleware.SessionMiddleware"
 
 
 class Configuration(NamedTuple):
@@ -26,6 +28,12 @@ class Configuration(NamedTuple):
 
 @functools.cache
 def configuration() -> Configuration:
+    order = [name for name in settings.MIDDLEWARE if name in (MIDDLEWARE, SESSION_MIDDLEWARE)]
+    if order[:1] == [SESSION_MIDDLEWARE]:
+        raise ImproperlyConfigured(
+            f"MIDDLEWARE must have {MIDDLEWARE!r} before SessionMiddleware, or else an outage "
+            "during a change of the session's ID logs its user out"
+        )
     given = getattr(settings, "SESSION_RAFTCACHED", {})
     if not isinstance(given, dict) or not given.keys() <= set(NAMES):
         raise ImproperlyConfigured(
@@ -43,7 +51,7 @@ def configuration() -> Configuration:
 
 @receiver(setting_changed)
 def _forget(setting: str, **_: object) -> None:
-    if setting in ("CACHES", "SESSION_CACHE_ALIAS", "SESSION_RAFTCACHED"):
+    if setting in ("CACHES", "MIDDLEWARE", "SESSION_CACHE_ALIAS", "SESSION_RAFTCACHED"):
         configuration.cache_clear()
 
 
