@@ -16,7 +16,11 @@ module Raftcached
     def initialize(items, old)
       @items = items
       @old = old
+      @moved = false
     end
+
+    # Whether `move` has gone so far that only the new key is sure to work, even if it then failed.
+    def moved? = @moved
 
     # Also ends the session under an ID that another page has given it meanwhile.
     def log_out
@@ -30,10 +34,10 @@ module Raftcached
     # Stores the entries under a new key. Returns false if the session has ended meanwhile.
     def move(key, entries, lifetime)
       @items.create(key, entries, lifetime)
-      last = retire(key)
+      last = retire(key, entries)
       return join_twin(key, entries) unless last
 
-      removed = Merge.new(@old, entries, last).removed & entries.keys
+      removed = removed_by(last, entries)
       removed.empty? || @items.until_unchanged(@items.read(key)) do |current|
         @items.replace(current, entries.except(*removed), lifetime)
       end
@@ -43,13 +47,17 @@ module Raftcached
 
     # Deletes the old item and returns its last state, or nil if it had already ended. The read
     # comes first, so that a session that has ended gets no marker.
-    def retire(key)
+    def retire(key, entries)
       last = nil
       deleted = @items.until_unchanged(@items.read(@old.key)) do |current|
-        @items.retire(last = current, marker(@old.key), key, MARKER_SECONDS)
+        # The new item must not serve while it has an entry that a logout may have removed.
+        @moved = removed_by(last = current, entries).empty?
+        @items.retire(current, marker(@old.key), key, MARKER_SECONDS) || (@moved = false)
       end
       last if deleted
     end
+
+    def removed_by(current, entries) = Merge.new(@old, entries, current).removed & entries.keys
 
     # The second request of a double click arrives at the same entries as the first, and may go on.
     # With other entries, a page could undo a logout.

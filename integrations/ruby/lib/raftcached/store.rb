@@ -22,6 +22,8 @@ module Raftcached
       visit = env[@visit_header] = Visit.new(@items, @settings) { generate_sid }
       response = nil
       status, headers, body = super(env, ->(inner) { response = app.call(inner) })
+      return failure_page(env, visit.late_failure, headers) if visit.late_failure
+
       # Sinatra answers every error with 500.
       answer = [visit.failure && status == 500 ? 503 : status, headers, body]
     ensure
@@ -45,6 +47,14 @@ module Raftcached
     end
 
     private
+
+    # Of the page's headers, only the cookies remain.
+    def failure_page(env, error, headers = {})
+      env["rack.errors"].puts("#{error.class}: #{error.message}")
+      cookies = headers.to_h.select { |name, _| name.casecmp?("set-cookie") }
+      body = env["REQUEST_METHOD"] == "HEAD" ? [] : ["The session store has failed.\n"]
+      [error.is_a?(ReadError) ? 503 : 500, { "content-type" => "text/plain", **cookies }, body]
+    end
 
     def find_session(request, sid)
       visit_of(request).load(sid, lifetime(request.session_options))

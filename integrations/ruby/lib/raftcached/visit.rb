@@ -12,12 +12,16 @@ module Raftcached
     # The error of the read, after which the session appears empty and is never saved.
     attr_reader :failure
 
+    # The error of a rotation that may have deleted the old item. The page must fail, but it must
+    # also send the new cookie, which an exception would prevent.
+    attr_reader :late_failure
+
     # The block generates an ID.
     def initialize(items, settings, &generate_id)
       @items = items
       @settings = settings
       @generate_id = generate_id
-      @id = @item = @predecessor = @failure = nil
+      @id = @item = @predecessor = @failure = @late_failure = nil
       @had_cookie = @confirmed = @closed = false
     end
 
@@ -45,7 +49,7 @@ module Raftcached
         if @item
           @item.holds?(entries) ? refresh(lifetime) : update(entries, lifetime)
         elsif old && Merge.essentials(entries).any?
-          Rotation.new(@items, old).move(new_key, entries, lifetime)
+          move(Rotation.new(@items, old), entries, lifetime)
         else
           Rotation.new(@items, old).log_out if old
           create(entries, lifetime)
@@ -79,6 +83,15 @@ module Raftcached
       return false if entries.empty? && @had_cookie
 
       @items.create(new_key, entries, lifetime)
+      true
+    end
+
+    def move(rotation, entries, lifetime)
+      rotation.move(new_key, entries, lifetime)
+    rescue Error => e
+      raise unless rotation.moved?
+
+      @late_failure = e
       true
     end
 

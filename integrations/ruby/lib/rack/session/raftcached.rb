@@ -15,10 +15,7 @@ module Rack
       def context(env, app = @app)
         super
       rescue ::Raftcached::Error => e
-        env["rack.errors"].puts("#{e.class}: #{e.message}")
-        status = e.is_a?(::Raftcached::ReadError) ? 503 : 500
-        body = env["REQUEST_METHOD"] == "HEAD" ? [] : ["The session store has failed.\n"]
-        [status, { "content-type" => "text/plain" }, body]
+        failure_page(env, e)
       end
     end
   end
