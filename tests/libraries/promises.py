@@ -1,5 +1,6 @@
 """What each of our libraries promises, without a comparison."""
 
+import itertools
 import re
 import socket
 import subprocess
@@ -56,6 +57,24 @@ def a_lost_request_or_reply_is_repeated(site: Site, stack: Stack) -> None:
             cart.append(f"{lose.__name__}.{len(cart)}")
             user.do(f"add:{cart[-1]}")
             same((drop.happened, user.do()["cart"]), (True, cart))
+
+
+def an_outage_during_a_rotation_logs_nobody_out(site: Site, stack: Stack) -> None:
+    """For each round trip of the page, one user's outage begins when the store has run it."""
+    server = site.server(stack, is_watched=True)
+    proxy, pages = server.proxy, []
+    assert proxy is not None
+    for count in itertools.count():
+        user = Shopper(server)
+        with proxy.outage_after(count) as outage:
+            pages.append((user, user.attempt("rotate,add:tea")[0]))
+        if not outage.happened:
+            break
+    assert any(status != 200 for _, status in pages), "no page has met the outage"
+    for count, (user, status) in enumerate(pages):
+        now = user.do()
+        same((count, status, now["user"]), (count, status, "ann"))
+        assert status != 200 or now["cart"] == ["tea"], (count, now)
 
 
 def an_unreadable_session_is_left_alone(site: Site, stack: Stack) -> None:
@@ -176,6 +195,7 @@ def of(stack: Stack) -> list[Callable[[Site, Stack], None]]:
     promises: list[Callable[[Site, Stack], None]] = [
         an_unchanged_page_reads_once_and_writes_nothing,
         a_lost_request_or_reply_is_repeated,
+        an_outage_during_a_rotation_logs_nobody_out,
         an_unreadable_session_is_left_alone,
         a_session_is_protected_from_its_second_page_on,
         a_password_works,

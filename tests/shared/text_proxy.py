@@ -5,7 +5,7 @@ import dataclasses
 import re
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from cluster import HOST, free_ports
 
@@ -38,6 +38,8 @@ class Drop:
     reaches_server: bool
     meanwhile: Callable[[], object] | None
     happened: bool = False
+    # The number of matching pipelines that pass first.
+    skip_count: int = 0
 
 
 def take_commands(received: bytearray) -> tuple[list[str], bytes]:
@@ -74,6 +76,7 @@ class TextProxy:
         self._lock = threading.Lock()
         self._traffic = Traffic()
         self._drops: list[Drop] = []
+        self._outage: Drop | None = None
         self._clients: set[socket.socket] = set()
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -100,6 +103,17 @@ class TextProxy:
         """Like `drop_reply`, but the server never receives the pipeline."""
         return self._plan(Drop(pattern, False, meanwhile))
 
+    @contextlib.contextmanager
+    def outage_after(self, count: int) -> Iterator[Drop]:
+        """Passes `count` pipelines, loses the replies of the next, and then refuses all commands."""
+        outage = self._outage = self._plan(Drop("", True, None, skip_count=count))
+        try:
+            yield outage
+        finally:
+            with self._lock:
+                self._outage = None
+                self._drops = [drop for drop in self._drops if drop is not outage]
+
     def disconnect(self) -> None:
         """Closes the current connections, as the restart of a server does."""
         with self._lock:
@@ -120,7 +134,9 @@ class TextProxy:
         with self._lock:
             for index, drop in enumerate(self._drops):
                 if any(re.match(drop.pattern, line) for line in lines):
-                    return self._drops.pop(index)
+                    if not drop.skip_count:
+                        return self._drops.pop(index)
+                    drop.skip_count -= 1
         return None
 
     def _accept(self) -> None:
@@ -156,6 +172,9 @@ class TextProxy:
             received += chunk
             lines, commands = take_commands(received)
             if not lines:
+                continue
+            if (outage := self._outage) and outage.happened:
+                client.sendall(b"SERVER_ERROR no quorum\r\n" * len(lines))
                 continue
             with self._lock:
                 if replies.have_arrived or not pipeline:
