@@ -53,6 +53,23 @@ struct Store<'a> {
     _source: Process,
 }
 
+/// Checks the programs that the jobs run.
+///
+/// # Errors
+///
+/// If one is missing, or Redis's client is too old.
+pub(crate) fn check_programs(options: &Options) -> Result<()> {
+    options.raftcached_path()?;
+    let cli = options.redis_cli();
+    let help = Command::new(&cli).arg("--help").output().context("starting redis-cli")?;
+    ensure!(
+        String::from_utf8_lossy(&help.stdout).contains("--count"),
+        "{} has no --count, which the part bulk needs: name a newer server with --redis",
+        cli.display()
+    );
+    Ok(())
+}
+
 /// Measures this build, that of `--released`, and Redis. The table is empty without root or Redis.
 ///
 /// # Errors
@@ -72,7 +89,7 @@ pub(crate) fn run(options: &Options) -> Result<Bulk> {
     for (deployment, (_, program)) in ours.iter().zip(&builds) {
         stores.push(Store::new(&deployment.way, Some(program), options, dir)?);
     }
-    let cli = options.redis.with_file_name("redis-cli");
+    let cli = options.redis_cli();
     let sizes = [1000, if options.quick { 100_000 } else { 1_000_000 }];
     for (items, (kind, jobs)) in sizes.into_iter().flat_map(|it| CASES.map(|case| (it, case))) {
         if !options.selects(&format!("{items}-{kind}")) {

@@ -81,6 +81,9 @@ fn run(options: &Options) -> anyhow::Result<bool> {
     if options.has(Part::Cache) {
         Command::new(&options.memcached).arg("--version").output().context("starting memcached")?;
     }
+    if options.has(Part::Bulk) && options.has_redis() {
+        bulk::check_programs(options)?;
+    }
     let (mut figures, mut met) = (serde_json::Map::new(), true);
     let mut show = |name: &str, report: &dyn Report, meets_goals: bool| {
         println!("{report}");

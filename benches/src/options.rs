@@ -206,6 +206,11 @@ impl Options {
         is_installed("Redis", &self.redis)
     }
 
+    /// The client that is installed beside `--redis`.
+    pub(crate) fn redis_cli(&self) -> PathBuf {
+        self.redis.with_file_name("redis-cli")
+    }
+
     /// This build and that of `--released`, with their names in tables.
     pub(crate) fn builds(&self) -> anyhow::Result<Vec<(&'static str, PathBuf)>> {
         let released = self.released.clone().map(|path| (RELEASED, path));

@@ -1,6 +1,7 @@
 //! The whole run, with memcacheds in every place.
 
 use std::io::{BufRead, BufReader, Read};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -67,6 +68,19 @@ fn a_missing_binary_is_named() -> anyhow::Result<()> {
         ensure!(output.status.code() == Some(1) && errors.contains(want), "{errors}");
         ensure!(!errors.contains("fsync-"), "a measurement came first: {errors}");
     }
+    Ok(())
+}
+
+/// Method: `true` stands for each program, and its help names no `--count`.
+#[test]
+fn an_old_redis_is_refused_at_the_start() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let [server, client] = ["redis-server", "redis-cli"].map(|name| directory.path().join(name));
+    [&server, &client].into_iter().try_for_each(|path| symlink("/bin/true", path))?;
+    let server = server.to_str().context("a path in UTF-8")?;
+    let output = bench(&["--raftcached", server, "--memcached", server, "--redis", server])?;
+    let errors = text(&output.stderr);
+    ensure!(output.status.code() == Some(1) && errors.contains("has no --count"), "{errors}");
     Ok(())
 }
 
