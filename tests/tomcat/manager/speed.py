@@ -17,7 +17,15 @@ ROUNDS = 200
 WARM_UP_ROUNDS = 200
 # MSM goes on writing after a page, which must not delay the next one.
 THINK_S = 0.01
-PAGES = {"none": "say:ok", "read": "get:cart", "write": "get:cart/set:count:{}"}
+# The steps of a page, and its body. Fetching the cart, which is a list, takes the lock.
+PAGES = {
+    "none": ("say:ok", b"ok "),
+    "read a string": ("get:name", b"ada "),
+    "replace a string": ("get:name/set:count:{}", b"ada "),
+    "read an object": ("get:cart", b"[tea] "),
+    "read an object and write": ("get:cart/set:count:{}", b"[tea] "),
+}
+FIRST_PAGE = "set:name:ada/add:cart:tea/fill:padding:2000"
 CPU_ROUNDS = 30
 CPU_WARM_UP_ROUNDS = 15
 SMALL_VIEW = "view:view:15"
@@ -31,14 +39,14 @@ CPU_PAGES = {
 }
 
 
-def latency_ms(tomcat: Tomcat, user: User | None, steps: str) -> float:
+def latency_ms(tomcat: Tomcat, user: User | None, steps: str, body: bytes) -> float:
     headers = {"Cookie": f"JSESSIONID={user.id}"} if user else {}
     with contextlib.closing(http.client.HTTPConnection(cluster.HOST, tomcat.port)) as connection:
         connection.connect()
         time.sleep(THINK_S)
         began = time.perf_counter()
         connection.request("GET", f"/do/{steps}", headers=headers)
-        expect(connection.getresponse().read(), b"[tea] " if user else b"ok ")
+        expect(connection.getresponse().read(), body)
         return (time.perf_counter() - began) * 1000
 
 
@@ -51,19 +59,21 @@ def start(site: Site) -> None:
 
 
 def store_time(site: Site) -> str:
-    users = {tomcat: visitor(tomcat, "add:cart:tea/fill:padding:2000") for tomcat in site.tomcats}
+    users = {tomcat: visitor(tomcat, FIRST_PAGE) for tomcat in site.tomcats}
     times: dict[tuple[Tomcat, str], list[float]] = {}
     for index in range(WARM_UP_ROUNDS + ROUNDS):
-        for kind, steps in PAGES.items():
+        for number, (kind, (steps, body)) in enumerate(PAGES.items()):
+            # A value that the session already has would not be written.
+            page = steps.format(index * len(PAGES) + number)
             for tomcat, user in users.items():
-                taken = latency_ms(tomcat, None if kind == "none" else user, steps.format(index))
+                taken = latency_ms(tomcat, None if kind == "none" else user, page, body)
                 times.setdefault((tomcat, kind), []).append(taken)
     medians = {page: statistics.median(taken[-ROUNDS:]) for page, taken in times.items()}
     results = []
-    for kind in ("read", "write"):
+    for kind in list(PAGES)[1:]:
         ours, msm = (medians[tomcat, kind] - medians[tomcat, "none"] for tomcat in site.tomcats)
-        results.append(f"{kind} {ours:.2f} ms, MSM {msm:.2f} ms, ratio {ours / msm:.2f}")
-    return "; ".join(results)
+        results.append(f"{kind}: {ours:.2f} ms, MSM {msm:.2f} ms, ratio {ours / msm:.2f}")
+    return "\n     ".join(results)
 
 
 def cpu_ns(tomcat: Tomcat) -> dict[str, int]:
