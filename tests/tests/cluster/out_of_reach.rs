@@ -77,6 +77,8 @@ fn a_living_node_is_not_given_up_unasked() -> Result<()> {
         said.check(4, "add: --discard n2")
     })?;
     fleet.member(0, &format!("{words} --discard n2"))?.check(0, "holds 1 item")?;
+    // The client port opens a moment after the node leads.
+    fleet.wait_ready(0, SOON)?;
     fleet.expect(&[0], b"alice")?;
     fleet.finish()
 }
