@@ -53,6 +53,11 @@ struct Store<'a> {
     _source: Process,
 }
 
+/// Whether this machine can run the part, which needs root and Redis.
+pub(crate) fn is_possible(options: &Options) -> bool {
+    Bed::is_possible() && options.has_redis()
+}
+
 /// Checks the programs that the jobs run.
 ///
 /// # Errors
@@ -77,7 +82,7 @@ pub(crate) fn check_programs(options: &Options) -> Result<()> {
 /// If a process does not start or ends, or a job fails or misses an item.
 pub(crate) fn run(options: &Options) -> Result<Bulk> {
     let mut table = Bulk::default();
-    if !Bed::is_possible() || !options.has_redis() {
+    if !is_possible(options) {
         return Ok(table);
     }
     let (builds, scratch) = (options.builds()?, options.scratch_directory()?);

@@ -81,7 +81,7 @@ fn run(options: &Options) -> anyhow::Result<bool> {
     if options.has(Part::Cache) {
         Command::new(&options.memcached).arg("--version").output().context("starting memcached")?;
     }
-    if options.has(Part::Bulk) && options.has_redis() {
+    if options.has(Part::Bulk) && bulk::is_possible(options) {
         bulk::check_programs(options)?;
     }
     let (mut figures, mut met) = (serde_json::Map::new(), true);

@@ -74,6 +74,9 @@ fn a_missing_binary_is_named() -> anyhow::Result<()> {
 /// Method: `true` stands for each program, and its help names no `--count`.
 #[test]
 fn an_old_redis_is_refused_at_the_start() -> anyhow::Result<()> {
+    if !cluster_tests::Bed::is_possible() {
+        return Ok(());
+    }
     let directory = tempfile::tempdir()?;
     let [server, client] = ["redis-server", "redis-cli"].map(|name| directory.path().join(name));
     [&server, &client].into_iter().try_for_each(|path| symlink("/bin/true", path))?;
