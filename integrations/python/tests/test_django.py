@@ -13,7 +13,9 @@ import django.test
 import pytest
 from django.conf import settings
 from django.contrib.sessions.backends.base import CreateError, UpdateError
+from django.contrib.sessions.middleware import SessionMiddleware
 from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
 from django.http import HttpRequest, HttpResponse
 from django.test import override_settings
 from django.urls import path
@@ -23,17 +25,17 @@ from raftcached._client import Client
 from raftcached._connection import storage_command
 from raftcached.django import SessionStore
 from raftcached.django._settings import configuration
+from raftcached.django.middleware import UnavailableMiddleware
 
 PREFIX = ":1:django.contrib.sessions.cache"
+OURS = "raftcached.django.middleware.UnavailableMiddleware"
+STOCK = "django.contrib.sessions.middleware.SessionMiddleware"
 View = Callable[[SessionStore], object]
 
 settings.configure(
     ALLOWED_HOSTS=["testserver"],
     INSTALLED_APPS=["raftcached.django"],
-    MIDDLEWARE=[
-        "raftcached.django.middleware.UnavailableMiddleware",
-        "django.contrib.sessions.middleware.SessionMiddleware",
-    ],
+    MIDDLEWARE=[OURS, STOCK],
     ROOT_URLCONF=__name__,
     SECRET_KEY="for tests",
     SESSION_ENGINE="raftcached.django",
@@ -44,6 +46,14 @@ urlpatterns = [path("", lambda request: HttpResponse(str(request.META["view"](re
 
 def handler500(request: HttpRequest) -> HttpResponse:
     return HttpResponse(f"sorry, {request.session.get('user')}", status=500)
+
+
+class OwnSessions(SessionMiddleware):
+    pass
+
+
+class OwnUnavailable(UnavailableMiddleware):
+    pass
 
 
 class Coupon(list[int]):
@@ -220,3 +230,24 @@ def test_keys_are_those_of_the_cache_engine(cache: dict[str, Any], start: str) -
 def test_system_checks(changes: dict[str, Any], found: list[str]) -> None:
     with override_settings(**changes):
         assert [message.id for message in checks.run_checks()] == found
+
+
+@pytest.mark.parametrize(
+    ("names", "found"),
+    [
+        ([f"{__name__}.OwnSessions"], ["raftcached.E002"]),
+        ([f"{__name__}.OwnSessions", OURS], ["raftcached.E002"]),
+        ([OURS, f"{__name__}.OwnSessions"], []),
+        ([f"{__name__}.OwnUnavailable", STOCK], []),
+        ([f"{__name__}.handler500", "not_installed.Middleware", OURS, STOCK], []),
+    ],
+)
+def test_subclasses_of_the_middleware_count(names: list[str], found: list[str]) -> None:
+    with override_settings(MIDDLEWARE=names):
+        assert [message.id for message in checks.run_checks()] == found
+
+
+def test_a_missing_middleware_fails_a_page_without_a_session() -> None:
+    wrong = override_settings(MIDDLEWARE=[STOCK], DEBUG_PROPAGATE_EXCEPTIONS=True)
+    with wrong, pytest.raises(ImproperlyConfigured, match=OURS):
+        django.test.Client().get("/", view=lambda _: "no use of the session")

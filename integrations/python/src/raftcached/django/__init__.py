@@ -43,6 +43,8 @@ class SessionStore(SessionBase):
 
     def __init__(self, session_key: str | None = None) -> None:
         super().__init__(session_key)
+        # With wrong settings, a health check should fail too, although it uses no session.
+        configuration()
         #: Why the session could not be read. This request does not try again.
         self.read_error: StoreError | None = None
         #: The ID that `cycle_key` has moved the session to. The browser needs it even after a 500.

@@ -1,5 +1,6 @@
 """Reads `SESSION_RAFTCACHED`, and derives the keys of the `cache` engine from `CACHES`."""
 
+import contextlib
 import functools
 import re
 from collections.abc import Callable
@@ -11,6 +12,7 @@ from django.core.cache.backends.base import BaseCache
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
+from django.utils.module_loading import import_string
 
 from .._client import Client
 from .._options import ID_LEN_MAX, check_key
@@ -28,8 +30,7 @@ class Configuration(NamedTuple):
 
 @functools.cache
 def configuration() -> Configuration:
-    order = [name for name in settings.MIDDLEWARE if name in (MIDDLEWARE, SESSION_MIDDLEWARE)]
-    if order[:1] == [SESSION_MIDDLEWARE]:
+    if _position(SESSION_MIDDLEWARE) < _position(MIDDLEWARE):
         raise ImproperlyConfigured(
             f"MIDDLEWARE must have {MIDDLEWARE!r} before SessionMiddleware, or else an outage "
             "during a change of the session's ID logs its user out"
@@ -53,6 +54,18 @@ def configuration() -> Configuration:
 def _forget(setting: str, **_: object) -> None:
     if setting in ("CACHES", "MIDDLEWARE", "SESSION_CACHE_ALIAS", "SESSION_RAFTCACHED"):
         configuration.cache_clear()
+
+
+def _position(base: str) -> int:
+    """The index of the first middleware that is `base` or a subclass, or else their number."""
+    wanted = import_string(base)
+    for index, name in enumerate(settings.MIDDLEWARE):
+        # A worker or a command may lack a package that only the web server needs.
+        with contextlib.suppress(ImportError):
+            middleware = import_string(name)
+            if isinstance(middleware, type) and issubclass(middleware, wanted):
+                return index
+    return len(settings.MIDDLEWARE)
 
 
 def _stock_keys() -> Callable[[str], str]:
