@@ -1,5 +1,8 @@
 """Flask's interface, through its test client."""
 
+import contextlib
+import functools
+import itertools
 from collections.abc import Callable
 from typing import Any
 
@@ -122,6 +125,27 @@ def test_a_failed_login_keeps_the_old_session(site: Site) -> None:
         session["text"] = "x" * 2_000_000
 
     assert (outcome(site.open(login)), site.open().text) == ((500, False), "ann")
+
+
+@pytest.mark.parametrize("propagates", [False, True])
+@pytest.mark.parametrize("crashes", [False, True])
+def test_an_outage_during_a_login_logs_nobody_out(
+    address: str, proxy: TextProxy, propagates: bool, crashes: bool
+) -> None:
+    def login(site: Site) -> None:
+        site.interface.regenerate(session)
+        if crashes:
+            raise ZeroDivisionError
+
+    for count in itertools.count():
+        site = Site(address)
+        site.app.config["PROPAGATE_EXCEPTIONS"] = propagates
+        with proxy.outage_after(count) as outage, contextlib.suppress(Exception):
+            site.open(functools.partial(login, site))
+        assert (count, site.open().text) == (count, "ann")
+        if not outage.happened:
+            break
+    assert count > 0
 
 
 def test_a_logout_with_a_message_holds(site: Site) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import flask.sessions
 import itsdangerous
 from flask import Flask, Request, Response
-from werkzeug.exceptions import ServiceUnavailable
+from werkzeug.exceptions import InternalServerError, ServiceUnavailable
 
 from . import _options
 from ._client import Client
@@ -43,7 +43,7 @@ class Session(Entries, flask.sessions.SessionMixin):
         self.modified = self.accessed = False
         self._stored = stored
         self._read_error: StoreError | None = None
-        self._has_raised = self._has_failed_to_save = self._is_rotating = False
+        self._has_raised = self._has_failed_to_save = False
 
     def __bool__(self) -> bool:
         return bool(self.keys() - {"_permanent"})
@@ -125,22 +125,19 @@ class SessionInterface(flask.sessions.SessionInterface):
         if session.accessed:
             response.vary.add("Cookie")
         if session._has_raised:
-            _report_unavailable(response)
-        try:
-            # After an exception, Flask calls this method again for the error page.
-            if session._read_error or session._has_failed_to_save:
-                return
-            session._has_failed_to_save = True
-            if _is_over(session):
-                self._delete(app, session, response)
-            elif self._save(app, session) and self.should_set_cookie(app, session):
-                self._set_cookie(app, session, response)
-            session._has_failed_to_save = False
-        finally:
-            if session._has_failed_to_save and self._has_moved(app, session):
-                self._set_cookie(app, session, response)
+            # The application may have swallowed the exception, and taken its user for a guest.
+            _fail(response, SessionUnavailable())
+        # After an exception, Flask calls this method again for the error page.
+        if session._read_error or session._has_failed_to_save:
+            return
+        session._has_failed_to_save = True
+        if _is_over(session):
+            self._delete(app, session, response)
+        elif self._save(app, session, response) and self.should_set_cookie(app, session):
+            self._set_cookie(app, session, response)
+        session._has_failed_to_save = False
 
-    def _save(self, app: Flask, session: Session) -> bool:
+    def _save(self, app: Flask, session: Session, response: Response) -> bool:
         """Returns whether the item was written or refreshed, which proves that it exists.
 
         Only then may the cookie be sent, because it could replace that of a newer login.
@@ -152,8 +149,14 @@ class SessionInterface(flask.sessions.SessionInterface):
                 raise StoreError("the new session ID is taken")
             session._stored = stored
         elif stored.item.key != (key := self._key(app, session.sid)):
-            session._is_rotating = True
-            stored.rotate(key, session, lifetime)
+            try:
+                stored.rotate(key, session, lifetime)
+            except StoreError:
+                if stored.item.key != key:
+                    raise
+                # The browser needs the new ID. A propagated exception would lose its cookie.
+                logger.exception("the session has a new ID, but the old one may not have ended")
+                _fail(response, InternalServerError())
         elif not (session.modified or app.config["SESSION_REFRESH_EACH_REQUEST"]):
             return False
         elif session.is_changed(stored.codec):
@@ -164,11 +167,6 @@ class SessionInterface(flask.sessions.SessionInterface):
         else:
             return lifetime.needs_refresh(stored.item.remaining_s) and _refresh(stored, lifetime)
         return True
-
-    def _has_moved(self, app: Flask, session: Session) -> bool:
-        """Whether a failed rotation has gone so far that only the new ID is sure to work."""
-        stored = session._stored if session._is_rotating else None
-        return stored is not None and stored.item.key == self._key(app, session.sid)
 
     def _delete(self, app: Flask, session: Session, response: Response) -> None:
         if session._stored and session.modified:
@@ -233,14 +231,14 @@ def _refresh(stored: StoredSession, lifetime: Lifetime) -> bool:
     return False
 
 
-def _report_unavailable(response: Response) -> None:
+def _fail(response: Response, error: InternalServerError | ServiceUnavailable) -> None:
+    """Keeps the application's error page, and replaces any other page."""
     if response.status_code < 500:
-        # The application has swallowed the exception, and taken its user for a guest.
         response.close()
         response.headers.clear()
         response.mimetype = "text/plain"
-        response.set_data(SessionUnavailable.description)
-    response.status_code = 503
+        response.set_data(error.description)
+    response.status_code = error.code
 
 
 def _lifetime(app: Flask) -> Lifetime:
