@@ -59,7 +59,6 @@ pub(super) fn upgrade(operator: &Operator<'_>) -> Result<()> {
     let (bed, new) = (operator.bed, binary()?);
     operator.begin()?;
     for node in VOTERS {
-        bed.shell(node)?.install(&new)?;
         operator.restart(node)?;
         operator.wait_ok(0)?;
     }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Bed, Manual, wait_every};
+use cluster_tests::{Bed, Manual, binary, wait_every};
 use nix::sys::signal::Signal;
 
 use super::troubles::{Plan, Trouble};
@@ -148,9 +148,11 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Drains and restarts a node as the page on upgrades does, with the bed in place of systemd.
+    /// Installs, drains and restarts as the page on upgrades does, with the bed in place of systemd.
+    /// The installation comes first, because the plain `drain` of 0.5 gives the quorum up.
     pub(super) fn restart(&self, node: usize) -> Result<()> {
         let _machine = self.occupy(node)?;
+        self.bed.shell(node)?.install(&binary()?)?;
         let accepted = self.run(node, &strict_drain()?)?;
         self.wait_stopped(node)?;
         if self.plan.trouble == Some(Trouble::SecondOperator) && self.plan.is_trouble_pending() {
