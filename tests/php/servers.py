@@ -51,6 +51,8 @@ http {{
             include /etc/nginx/fastcgi_params;
             fastcgi_param SCRIPT_FILENAME {script};
             fastcgi_buffering off;
+            # Laravel's stack traces arrive before the headers, and share their buffer.
+            fastcgi_buffer_size 64k; fastcgi_buffers 8 64k;
             fastcgi_pass {address};
         }}
     }}
