@@ -225,25 +225,16 @@ def test_keys_are_those_of_the_cache_engine(cache: dict[str, Any], start: str) -
         ({"SESSION_CACHE_ALIAS": "removed"}, ["raftcached.E002"]),
         ({"MIDDLEWARE": settings.MIDDLEWARE[1:]}, ["raftcached.E002"]),
         ({"MIDDLEWARE": settings.MIDDLEWARE[::-1]}, ["raftcached.E002"]),
+        # Subclasses count as their base class.
+        ({"MIDDLEWARE": [f"{__name__}.OwnSessions"]}, ["raftcached.E002"]),
+        ({"MIDDLEWARE": [f"{__name__}.OwnSessions", OURS]}, ["raftcached.E002"]),
+        ({"MIDDLEWARE": [OURS, f"{__name__}.OwnSessions"]}, []),
+        ({"MIDDLEWARE": [f"{__name__}.OwnUnavailable", STOCK]}, []),
+        ({"MIDDLEWARE": [f"{__name__}.handler500", "not_installed.Middleware", OURS, STOCK]}, []),
     ],
 )
 def test_system_checks(changes: dict[str, Any], found: list[str]) -> None:
     with override_settings(**changes):
-        assert [message.id for message in checks.run_checks()] == found
-
-
-@pytest.mark.parametrize(
-    ("names", "found"),
-    [
-        ([f"{__name__}.OwnSessions"], ["raftcached.E002"]),
-        ([f"{__name__}.OwnSessions", OURS], ["raftcached.E002"]),
-        ([OURS, f"{__name__}.OwnSessions"], []),
-        ([f"{__name__}.OwnUnavailable", STOCK], []),
-        ([f"{__name__}.handler500", "not_installed.Middleware", OURS, STOCK], []),
-    ],
-)
-def test_subclasses_of_the_middleware_count(names: list[str], found: list[str]) -> None:
-    with override_settings(MIDDLEWARE=names):
         assert [message.id for message in checks.run_checks()] == found
 
 
