@@ -163,26 +163,39 @@ fn one_full_disk_is_not_noticed() -> Result<()> {
     println!("disks with space:         {}", flood(&cluster)?);
     for leads in [false, true] {
         cluster.move_leader(usize::from(!leads))?;
-        let said = cluster.log(0).len();
-        // Retry, because a purge of the log at this moment frees space again.
-        wait_for("no space for the log", FULL_WITHIN, || {
-            disk.fill(Some(LEFT))?;
-            let figures = flood(&cluster)?;
-            println!("full disk at the {}: {figures}", if leads { "leader  " } else { "follower" });
-            let said = cluster.log(0).split_off(said);
-            ensure!(said.contains("cannot create the next segment"), "it is not full: {said}");
-            Ok(())
-        })?;
-        let status = cluster.status(1)?;
-        println!("{}", status.verdict);
+        println!("the disk of {} fills up", if leads { "the leader" } else { "a follower" });
+        let verdict = verdict_on_a_full_log(&cluster, disk)?;
         let page = Page::read("disk-full")?;
-        ensure!(page.says.first() == Some(&status.verdict), "the page has {:?}", page.says);
+        ensure!(page.says.first() == Some(&verdict), "{verdict}, and the page has {:?}", page.says);
         ensure!(cluster.leader()? != 0, "a node without space leads");
         disk.fill(None)?;
         cluster.wait_healthy(HEALTHY_WITHIN)?;
         cluster.wait_equal(HEALTHY_WITHIN)?;
     }
     cluster.finish()
+}
+
+/// Fills `disk`, which is that of the first node, and returns the verdict at a time when the node
+/// has no space. That can take several floods, because a purge of the log frees space again, even
+/// after the node has found none. No write of any flood may fail.
+fn verdict_on_a_full_log(cluster: &Cluster, disk: &LoopDisk) -> Result<String> {
+    let full_since = || {
+        let log = cluster.log(0);
+        let freed = log.rfind("disk space available again");
+        log.rfind("cannot create the next segment").filter(|full| Some(*full) > freed)
+    };
+    let deadline = Instant::now() + FULL_WITHIN;
+    loop {
+        disk.fill(Some(LEFT))?;
+        let figures = flood(cluster)?;
+        let (before, verdict, after) = (full_since(), cluster.status(1)?.verdict, full_since());
+        let is_full = before.is_some() && before == after;
+        println!("{}: {figures}\n{verdict}", if is_full { "still full" } else { "with space" });
+        if is_full {
+            return Ok(verdict);
+        }
+        ensure!(Instant::now() < deadline, "the log still has space after {FULL_WITHIN:?}");
+    }
 }
 
 /// A node that cannot read must send its clients away, or load balancers would keep them there.
